@@ -17,3 +17,22 @@
  */
 
 \echo Use "ALTER EXTENSION pg_quorum UPDATE TO '1.9'" to load this file. \quit
+
+CREATE FUNCTION quorum.get_lag_causes(OUT node_id int4, OUT lag_cause text, OUT catch_up_time interval)
+RETURNS SETOF record
+LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 5
+AS 'MODULE_PATHNAME', 'pgq_get_lag_causes';
+COMMENT ON FUNCTION quorum.get_lag_causes() IS
+	'Internal: returns the lag_cause and catch_up_time columns of the view quorum.members';
+GRANT EXECUTE ON FUNCTION quorum.get_lag_causes() TO PUBLIC;
+
+CREATE OR REPLACE VIEW quorum.members AS
+SELECT m.*, p.zone, p.preferred, p.site, p.upstream, a.data_age, c.lag_cause, c.catch_up_time
+FROM quorum.get_members() m LEFT JOIN quorum.get_places() p USING (node_id) LEFT JOIN quorum.get_learners() a USING (node_id)
+	LEFT JOIN quorum.get_lag_causes() c USING (node_id);
+COMMENT ON COLUMN quorum.members.lag_cause IS
+	'Why the member lags: disconnected, receiving, replaying, blocked, paused or delayed; NULL if it does not lag, or '
+	'if the cause is unknown';
+COMMENT ON COLUMN quorum.members.catch_up_time IS
+	'Estimated time until the member has caught up, while the leader continues to write; NULL if unknown, or if the '
+	'lag does not shrink';

@@ -467,9 +467,18 @@ COMMENT ON FUNCTION quorum.get_learners() IS
 	'Internal: returns the age of the data on delayed standbys, and the kind that a joining member will have';
 GRANT EXECUTE ON FUNCTION quorum.get_learners() TO PUBLIC;
 
+CREATE FUNCTION quorum.get_lag_causes(OUT node_id int4, OUT lag_cause text, OUT catch_up_time interval)
+RETURNS SETOF record
+LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 5
+AS 'MODULE_PATHNAME', 'pgq_get_lag_causes';
+COMMENT ON FUNCTION quorum.get_lag_causes() IS
+	'Internal: returns the lag_cause and catch_up_time columns of the view quorum.members';
+GRANT EXECUTE ON FUNCTION quorum.get_lag_causes() TO PUBLIC;
+
 CREATE VIEW quorum.members AS
-SELECT m.*, p.zone, p.preferred, p.site, p.upstream, a.data_age
-FROM quorum.get_members() m LEFT JOIN quorum.get_places() p USING (node_id) LEFT JOIN quorum.get_learners() a USING (node_id);
+SELECT m.*, p.zone, p.preferred, p.site, p.upstream, a.data_age, c.lag_cause, c.catch_up_time
+FROM quorum.get_members() m LEFT JOIN quorum.get_places() p USING (node_id) LEFT JOIN quorum.get_learners() a USING (node_id)
+	LEFT JOIN quorum.get_lag_causes() c USING (node_id);
 COMMENT ON VIEW quorum.members IS
 	'One row per member of the cluster, as seen from this server; empty outside a cluster';
 COMMENT ON COLUMN quorum.members.node_id IS 'ID of the member, which is never reused';
@@ -518,6 +527,12 @@ COMMENT ON COLUMN quorum.members.upstream IS
 COMMENT ON COLUMN quorum.members.preferred IS
 	'True if the member is a preferred leader, to which the cluster switches back automatically';
 COMMENT ON COLUMN quorum.members.data_age IS 'Age of the data on a delayed standby, or NULL for other members';
+COMMENT ON COLUMN quorum.members.lag_cause IS
+	'Why the member lags: disconnected, receiving, replaying, blocked, paused or delayed; NULL if it does not lag, or '
+	'if the cause is unknown';
+COMMENT ON COLUMN quorum.members.catch_up_time IS
+	'Estimated time until the member has caught up, while the leader continues to write; NULL if unknown, or if the '
+	'lag does not shrink';
 REVOKE ALL ON quorum.members FROM PUBLIC;
 GRANT SELECT ON quorum.members TO pg_monitor;
 

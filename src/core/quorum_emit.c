@@ -96,6 +96,7 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	ack->source = node->facts.source;
 	ack->passes_on = node->facts.passes_on;
 	ack->read_obstacle = node->facts.read_obstacle;
+	ack->replay_state = node->facts.replay_state;
 	ack->slots = node->facts.slots;
 	ack->warm = node->facts.warm;
 	ack->secret = node->facts.secret;

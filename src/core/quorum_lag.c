@@ -21,13 +21,19 @@
  */
 #include "quorum_lag.h"
 
+#include <string.h>
+
 #include "quorum_internal.h"
 #include "quorum_message.h"
+#include "quorum_replay_backlog.h"
 
 #define SECOND_US	INT64_C(1000000)
 
 /* Another host's clock may lose this fraction of an interval: twice the limit of rule L2. */
 #define DRIFT_DIVISOR	50
+
+/* A busy standby is always a little behind.  No cause is reported for a smaller lag. */
+#define NOTABLE_LAG_US	(2 * SECOND_US)
 
 /* The leader's WAL ended at or before "end" at time "at". */
 typedef struct WalSample
@@ -138,8 +144,8 @@ find_leader_wal_end(const QuorumNode *node, bool fresh_facts, QuorumView *view)
 }
 
 /* Return the member's entry.  A new member gets that of one that has left the member set. */
-static QuorumMemberProgress *
-find_progress(QuorumLagTracker *tracker, const QuorumView *view, QuorumNodeId id)
+QuorumMemberProgress *
+quorum_lag_find_progress(QuorumLagTracker *tracker, const QuorumView *view, QuorumNodeId id)
 {
 	QuorumMemberProgress *progress = tracker->members;
 
@@ -148,10 +154,8 @@ find_progress(QuorumLagTracker *tracker, const QuorumView *view, QuorumNodeId id
 			return &progress[i];
 	while (quorum_view_find(view, progress->id) != NULL)
 		progress++;
+	memset(progress, 0, sizeof(*progress));
 	progress->id = id;
-	progress->replay_lsn = progress->streamed_lsn = 0;
-	progress->current_at = 0;
-	quorum_lsn_time_map_init(&progress->samples, 0);
 	return progress;
 }
 
@@ -209,7 +213,8 @@ apply_report(QuorumLagTracker *tracker, QuorumView *view)
 	for (int i = 0; i < view->member_count; i++)
 	{
 		QuorumLagBasis *lag = &view->members[i].lag;
-		QuorumMemberProgress *progress = find_progress(tracker, view, view->members[i].member.id);
+		QuorumMemberProgress *progress =
+			quorum_lag_find_progress(tracker, view, view->members[i].member.id);
 
 		add_sample(&progress->samples, (WalSample) {tracker->reported_at, tracker->reported_end});
 		if (lag->replay_lsn == 0 || progress->streamed_lsn < lag->replay_lsn)
@@ -257,7 +262,7 @@ quorum_lag_track(QuorumLagTracker *tracker, const QuorumNode *node, bool fresh_f
 	for (int i = 0; i < view->member_count; i++)
 	{
 		QuorumMemberView *member = &view->members[i];
-		QuorumMemberProgress *progress = find_progress(tracker, view, member->member.id);
+		QuorumMemberProgress *progress = quorum_lag_find_progress(tracker, view, member->member.id);
 
 		if (new_leader)
 			quorum_lsn_time_map_init(&progress->samples, progress->current_at);
@@ -268,7 +273,9 @@ quorum_lag_track(QuorumLagTracker *tracker, const QuorumNode *node, bool fresh_f
 			track_data_age(progress, node, fresh_facts, view, member);
 		else
 			track_replay(progress, tracker->term, view, member);
+		quorum_lag_estimate_track_member(progress, node, view, i);
 	}
+	quorum_lag_estimate_track_stall(tracker, node, view);
 	if (view->wal_end != 0 && tracker->reported_at != 0 &&
 		node->now.boot < tracker->reported_at + node->config.lease_us)
 		apply_report(tracker, view);
@@ -280,6 +287,21 @@ static int64_t
 bytes_missing(QuorumLsn end, QuorumLsn reached)
 {
 	return end > reached ? (int64_t) (end - reached) : 0;
+}
+
+/* Fill in the cause and the catch-up time of a lag whose size is set (rule Q12). */
+static void
+explain_lag(const QuorumLagBasis *basis, QuorumLag *lag)
+{
+	bool		is_current = lag->bytes_known && lag->bytes == 0;
+	bool		is_notable = lag->time_known ? lag->time_us >= NOTABLE_LAG_US : lag->bytes_known;
+
+	if (basis->cause == QUORUM_LAG_DISCONNECTED ||
+		(basis->cause >= QUORUM_LAG_PAUSED ? !is_current : is_notable))
+		lag->cause = basis->cause;
+	lag->catch_up_known = lag->bytes_known &&
+		(is_current ? lag->cause == QUORUM_LAG_NONE : basis->shrink_speed != 0);
+	lag->catch_up_us = quorum_backlog_time((uint64_t) lag->bytes, basis->shrink_speed);
 }
 
 /*
@@ -326,5 +348,6 @@ quorum_lag_of_member(const QuorumView *view, const QuorumMemberView *member, Quo
 		lag.time_known = true;
 		lag.time_us = now_boot > current_at ? now_boot - current_at : 0;
 	}
+	explain_lag(&member->lag, &lag);
 	return lag;
 }

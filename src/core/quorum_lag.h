@@ -24,6 +24,8 @@ typedef struct QuorumMemberProgress
 	QuorumTime	current_at;		/* see QuorumLagBasis */
 	QuorumWalAge samples;		/* where the leader's WAL ended at which time, in this term.  In a
 								 * shared map, an absent member would thin out the samples. */
+	QuorumBacklogMeter receipt; /* the leader's WAL that the member has not received */
+	QuorumBacklogMeter total;	/* the leader's WAL that the member has not replayed */
 } QuorumMemberProgress;
 
 /* State of quorum_lag_track().  Must be zeroed whenever the node starts. */
@@ -33,6 +35,8 @@ typedef struct QuorumLagTracker
 	QuorumNodeId leader;
 	QuorumTime	reported_at;	/* the last progress report was made after this time; 0 = none */
 	QuorumLsn	reported_end;	/* the end of the leader's WAL in that report */
+	QuorumStall stall;			/* as currently reported */
+	QuorumTime	stall_agreed_at;	/* mono: when the estimate last agreed with that report */
 	QuorumMemberProgress members[QUORUM_MAX_NODES];
 } QuorumLagTracker;
 
@@ -49,5 +53,16 @@ extern QuorumLag quorum_lag_of_member(const QuorumView *view, const QuorumMember
 									  QuorumTime now_boot, QuorumLocalWal local);
 
 extern QuorumTime quorum_lag_encode_data_age(QuorumTime age_us);
+
+extern QuorumMemberProgress *quorum_lag_find_progress(QuorumLagTracker *tracker,
+													  const QuorumView *view, QuorumNodeId id);
+
+/* ---- quorum_lag_estimate.c ---- */
+
+extern void quorum_lag_estimate_track_member(QuorumMemberProgress *progress, const QuorumNode *node,
+											 QuorumView *view, int index);
+
+extern void quorum_lag_estimate_track_stall(QuorumLagTracker *tracker, const QuorumNode *node,
+											QuorumView *view);
 
 #endif							/* QUORUM_LAG_H */

@@ -466,6 +466,7 @@ view_member(const QuorumNode *node, int index, const QuorumSyncRule *rule,
 		view->passes_on = node->facts.passes_on;
 		view->read_obstacle = node->facts_known ? node->facts.read_obstacle :
 			(uint8_t) QUORUM_READS_NOT_READY;
+		view->replay_state = node->facts.replay_state;
 		view->slots = node->facts.slots;
 		view->warm = node->facts.warm;
 		view->secret = node->facts.secret;
@@ -488,6 +489,7 @@ view_member(const QuorumNode *node, int index, const QuorumSyncRule *rule,
 	view->source = peer->source;
 	view->passes_on = peer->passes_on;
 	view->read_obstacle = peer->read_obstacle;
+	view->replay_state = peer->replay_state;
 	view->slots = peer->slots;
 	view->warm = peer->warm;
 	view->secret = peer->secret;

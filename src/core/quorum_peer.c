@@ -166,6 +166,7 @@ quorum_peer_heard(QuorumNode *node, const QuorumMessage *message)
 		peer->source = message->source;
 		peer->passes_on = message->passes_on;
 		peer->read_obstacle = message->read_obstacle;
+		peer->replay_state = message->replay_state;
 		peer->slots = message->slots;
 		peer->warm = message->warm;
 		peer->lacks = message->lacks | (peer->lacks & QUORUM_DEGRADED_SET_BY_LEADER);

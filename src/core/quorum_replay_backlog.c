@@ -8,7 +8,7 @@
  *
  * A member that has caught up replays only as fast as the leader writes, so its speed is forgotten.
  * The time during which replay is stalled is not counted either, because a leader change ends
- * pauses and cancels conflicting queries.
+ * pauses and cancels conflicting queries.  quorum_lag_estimate.c uses the same meter.
  */
 #include "quorum_replay_backlog.h"
 
@@ -23,13 +23,9 @@
 #define ESTIMATE_MAX_S		(UINT64_C(365) * 86400)
 #define SHORT_REPLAY_US		(QUORUM_SHORT_REPLAY_S * SECOND_US)
 
-/* A longer replay is reported, once the estimate has been that high for LONG_REPLAY_GRACE_US. */
-#define LONG_REPLAY_US			(30 * SECOND_US)
-#define LONG_REPLAY_GRACE_US	(10 * SECOND_US)
-
 /* Return the time that a backlog takes at a speed, or 0 if the speed is not known. */
-static QuorumTime
-replay_time(uint64_t backlog, uint64_t bytes_per_s)
+QuorumTime
+quorum_backlog_time(uint64_t backlog, uint64_t bytes_per_s)
 {
 	if (bytes_per_s == 0)
 		return 0;
@@ -38,47 +34,61 @@ replay_time(uint64_t backlog, uint64_t bytes_per_s)
 	return (QuorumTime) ((double) backlog / (double) bytes_per_s * SECOND_US);
 }
 
-static void
-add_progress(QuorumReplayMeter *meter, uint64_t bytes, QuorumTime elapsed_us)
+/* A member reports several times within a lease, so a longer time without progress is real. */
+QuorumTime
+quorum_backlog_standstill_us(const QuorumNode *node)
 {
+	return node->config.lease_us + WINDOW_US;
+}
+
+static void
+add_progress(QuorumBacklogMeter *meter, const QuorumMeterRules *rules, uint64_t backlog,
+			 uint64_t bytes, QuorumTime elapsed_us)
+{
+	uint64_t	windows = rules->averaged_windows;
+
 	meter->window_bytes += bytes;
 	meter->window_us += elapsed_us;
-	if (meter->window_us < WINDOW_US)
+	if (meter->window_us < rules->window_us)
 		return;
 	meter->recent_speed = meter->window_bytes * SECOND_US / (uint64_t) meter->window_us;
 	meter->average_speed = meter->average_speed == 0 ? meter->recent_speed :
-		(meter->average_speed * (AVERAGED_WINDOWS - 1) + meter->recent_speed) / AVERAGED_WINDOWS;
+		(meter->average_speed * (windows - 1) + meter->recent_speed) / windows;
+	meter->shrink_speed = backlog >= meter->window_backlog ? 0 :
+		(meter->window_backlog - backlog) * SECOND_US / (uint64_t) meter->window_us;
+	meter->measured_us = meter->window_us;
+	meter->window_backlog = backlog;
 	meter->window_bytes = 0;
 	meter->window_us = 0;
 }
 
-static void
-measure_member(const QuorumNode *node, QuorumReplayMeter *meter, QuorumLsn received,
-			   QuorumLsn replayed)
+/*
+ * Record that a member has reached a position on its way to "end".  If either is 0, the meter is
+ * reset.  "now" is on the monotonic clock.
+ */
+void
+quorum_backlog_measure(QuorumBacklogMeter *meter, const QuorumMeterRules *rules, QuorumTime now,
+					   QuorumLsn end, QuorumLsn reached)
 {
-	uint64_t	backlog = quorum_replay_backlog(received, replayed);
-	QuorumTime	elapsed_us = node->now.mono - meter->advanced_at;
+	uint64_t	backlog = quorum_replay_backlog(end, reached);
+	QuorumTime	elapsed_us = now - meter->advanced_at;
 
-	/* The replay position goes back when the member restarts. */
-	if (backlog < MEASURED_MIN_BYTES || replayed < meter->replay_lsn)
+	/* The position goes back when the member restarts. */
+	if (backlog < rules->min_bytes || reached < meter->reached)
 		memset(meter, 0, sizeof(*meter));
-	if (backlog < MEASURED_MIN_BYTES)
+	if (backlog < rules->min_bytes)
 		return;
 
-	/* A member reports several times within a lease, so a longer silence is a standstill. */
-	if (meter->backlog == 0 || elapsed_us > node->config.lease_us + WINDOW_US)
+	if (meter->backlog == 0)
+		meter->window_backlog = backlog;
+	if (meter->backlog == 0 || elapsed_us > rules->standstill_us)
 		meter->recent_speed = 0;
-	else if (replayed > meter->replay_lsn)
-		add_progress(meter, replayed - meter->replay_lsn, elapsed_us);
-	if (replayed > meter->replay_lsn)
-		meter->advanced_at = node->now.mono;
-	meter->replay_lsn = replayed;
+	else if (reached > meter->reached)
+		add_progress(meter, rules, backlog, reached - meter->reached, elapsed_us);
+	if (reached > meter->reached)
+		meter->advanced_at = now;
+	meter->reached = reached;
 	meter->backlog = backlog;
-
-	if (replay_time(backlog, meter->average_speed) <= LONG_REPLAY_US)
-		meter->long_since = 0;
-	else if (meter->long_since == 0)
-		meter->long_since = node->now.mono;
 }
 
 /*
@@ -87,16 +97,21 @@ measure_member(const QuorumNode *node, QuorumReplayMeter *meter, QuorumLsn recei
 void
 quorum_replay_measure(QuorumNode *node)
 {
+	QuorumMeterRules rules = {.min_bytes = MEASURED_MIN_BYTES, .window_us = WINDOW_US,
+	.averaged_windows = AVERAGED_WINDOWS, .standstill_us = quorum_backlog_standstill_us(node)};
+
 	for (int i = 0; i < node->hard.members.count; i++)
 	{
 		QuorumPeer *peer = &node->peers[i];
 
 		if (peer->id != node->hard.node_id)
-			measure_member(node, &peer->replay, peer->position.lsn, peer->replay_lsn);
+			quorum_backlog_measure(&peer->replay, &rules, node->now.mono, peer->position.lsn,
+								   peer->replay_lsn);
 		else
-			measure_member(node, &peer->replay,
-						   node->facts.position.lsn - node->facts.incomplete_bytes,
-						   node->facts.phase == QUORUM_PHASE_PRIMARY ? 0 : node->facts.replay_lsn);
+			quorum_backlog_measure(&peer->replay, &rules, node->now.mono,
+								   node->facts.position.lsn - node->facts.incomplete_bytes,
+								   node->facts.phase == QUORUM_PHASE_PRIMARY ? 0 :
+								   node->facts.replay_lsn);
 	}
 }
 
@@ -109,17 +124,15 @@ quorum_replay_measure(QuorumNode *node)
 QuorumReplayEstimate
 quorum_replay_estimate(const QuorumNode *node, int index)
 {
-	const QuorumReplayMeter *meter = &node->peers[index].replay;
+	const QuorumBacklogMeter *meter = &node->peers[index].replay;
 	QuorumReplayEstimate estimate = {.bytes = meter->backlog};
 
-	estimate.time_us = replay_time(meter->backlog, meter->average_speed);
+	estimate.time_us = quorum_backlog_time(meter->backlog, meter->average_speed);
 	if (meter->recent_speed == 0)
 		estimate.must_wait = meter->backlog >= QUORUM_BACKLOG_NEGLIGIBLE;
 	else
 		estimate.must_wait = estimate.time_us > SHORT_REPLAY_US ||
-			replay_time(meter->backlog, meter->recent_speed) > SHORT_REPLAY_US;
-	estimate.is_long = meter->long_since != 0 &&
-		node->now.mono - meter->long_since >= LONG_REPLAY_GRACE_US;
+			quorum_backlog_time(meter->backlog, meter->recent_speed) > SHORT_REPLAY_US;
 	return estimate;
 }
 

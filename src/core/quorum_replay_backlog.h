@@ -7,7 +7,7 @@
 #ifndef QUORUM_REPLAY_BACKLOG_H
 #define QUORUM_REPLAY_BACKLOG_H
 
-#include "quorum_types.h"
+#include "quorum_node.h"
 
 /* Replaying this much takes about as long as a promotion. */
 #define QUORUM_BACKLOG_NEGLIGIBLE	(UINT64_C(1) * 1024 * 1024)
@@ -17,6 +17,20 @@
 
 /* An optional action may stop writes for a replay of this duration (rule T14). */
 #define QUORUM_SHORT_REPLAY_S	2
+
+/* How quorum_backlog_measure() measures one kind of backlog. */
+typedef struct QuorumMeterRules
+{
+	uint64_t	min_bytes;		/* a smaller backlog counts as none; at least 1 */
+	QuorumTime	window_us;		/* minimum duration of one measurement */
+	uint64_t	averaged_windows;	/* about so many measurements make the average speed */
+	QuorumTime	standstill_us;	/* a longer time without progress is not counted */
+} QuorumMeterRules;
+
+extern void quorum_backlog_measure(QuorumBacklogMeter *meter, const QuorumMeterRules *rules,
+								   QuorumTime now, QuorumLsn end, QuorumLsn reached);
+extern QuorumTime quorum_backlog_time(uint64_t backlog, uint64_t bytes_per_s);
+extern QuorumTime quorum_backlog_standstill_us(const QuorumNode *node);
 
 /* Return the backlog in bytes, or 0 if the replay position is not known. */
 static inline uint64_t

@@ -150,7 +150,8 @@ http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 	cluster.voters = view->outlook.voters;
 	cluster.needed = view->outlook.needed;
 	cluster.reachable = view->outlook.reachable;
-	cluster.successor = successor != NULL ? successor->member.name : NULL;
+	cluster.successor = successor != NULL && (view->outlook.works || view->paused_until != 0) ?
+		successor->member.name : NULL;
 	cluster.successor_problems = snapshot->successor_problems[0] != '\0' ?
 		snapshot->successor_problems : NULL;
 	cluster.fatal_zone = view->outlook.fatal_zone[0] != '\0' ? view->outlook.fatal_zone : NULL;

@@ -2,8 +2,8 @@
  * http_problems.c
  *	  The severity, text and advice of each kind of problem.
  *
- * "pg_quorum status", "pg_quorum check", the status page and the server log all take them from this
- * table.  http_cluster_health.c decides which problems exist.
+ * "pg_quorum status", "pg_quorum check", quorum.check(), the status page and the server log all take
+ * them from this table.  http_cluster_health.c decides which problems exist.
  *
  * Members of all releases report their own problem as text, in quorum.status and on the quorum
  * port.  The receiver converts that text with http_problem_kind_of_reason(), and then decides by
@@ -33,6 +33,10 @@
 
 /* A fault that keeps a member from being elected, and that only the member itself knows. */
 #define OWN_OBSTACLE(words) {HTTP_FAILURE, .text = OWN_REASON, .reason = (words)}
+
+/* The leader's estimate that the loss of a voter would stop commits for a long time (rule Q12). */
+#define BACKLOG(words, remedy) \
+	{HTTP_WARNING, .text = OWN_REASON, .reason = (words), .advice = (remedy), .from_backlog = true}
 
 const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_UNREACHABLE] = {HTTP_FAILURE, .text = "{member} is unreachable{, and detail}",
@@ -65,15 +69,22 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 
 	[HTTP_PROBLEM_OTHER] = {HTTP_FAILURE, .text = OWN_REASON},
 	[HTTP_PROBLEM_REPLAY_STALLED] = {HTTP_FAILURE, .text = "{member} {detail}",
-		.reason = PGQ_REPLAY_STALLED_TEXT},
-	[HTTP_PROBLEM_SLOW_FAILOVER] = {HTTP_WARNING, .text = OWN_REASON,
-		.reason = PGQ_SLOW_FAILOVER_TEXT, .advice = PGQ_SLOW_FAILOVER_ADVICE},
+		.reason = PGQ_REPLAY_STALLED_TEXT,
+		.advice = "If a session blocks replay, quorum.check() on that member names it. Otherwise check the member's server log and disk."},
+	[HTTP_PROBLEM_SLOW_FAILOVER] = BACKLOG(PGQ_SLOW_FAILOVER_TEXT,
+		"Reduce the write load, or give the standbys more memory or faster disks."),
+	[HTTP_PROBLEM_STALLED_FAILOVER] = BACKLOG(PGQ_STALLED_FAILOVER_TEXT,
+		"Let that standby continue its replay. There, quorum.check() reports a pause or the blocking session."),
+	[HTTP_PROBLEM_SLOW_RECEIVER] = BACKLOG(PGQ_SLOW_RECEIVER_TEXT,
+		"Check the network link and the disk of that standby, or reduce the write load. Stop no other voter until it has caught up."),
 	[HTTP_PROBLEM_STARTING] = {HTTP_WARNING, .text = OWN_REASON, .reason = PGQ_STARTING_TEXT,
 		.advice = "Wait for its recovery before you stop another member."},
-	[HTTP_PROBLEM_ARCHIVE] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_ARCHIVE_TEXT},
+	[HTTP_PROBLEM_ARCHIVE] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_ARCHIVE_TEXT,
+		.advice = "Repair or speed up archiving. The member's server log shows why the archive command fails."},
 	[HTTP_PROBLEM_DUPLICATE_ID] = {HTTP_FAILURE, .text = OWN_REASON,
 		.reason = PGQ_DUPLICATE_ID_TEXT},
-	[HTTP_PROBLEM_DISK_FULL] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_FULL_TEXT},
+	[HTTP_PROBLEM_DISK_FULL] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_FULL_TEXT,
+		.advice = "Free disk space on the host of {member}."},
 	[HTTP_PROBLEM_DAMAGE] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_DAMAGE_TEXT,
 		.advice = "If a file is missing, restore it. Otherwise, once another member leads, " CLONE_ADVICE,
 		.command = "pg_quorum " PGQ_RECLONE_COMMAND, .on_member = true},
@@ -114,11 +125,14 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_TWO_VOTERS] = {HTTP_WARNING,
 		.text = "no failover is possible with two voters: add a third voter or a witness"},
 	[HTTP_PROBLEM_NO_SPARE_VOTER] = {HTTP_FAILURE,
-		.text = "if one more of the {detail} reachable voters fails, the cluster stops accepting writes"},
-	[HTTP_PROBLEM_NO_SUCCESSOR] = {HTTP_FAILURE, .text = "if {member} fails, no other member can become the leader"},
+		.text = "if one more of the {detail} reachable voters fails, the cluster stops accepting writes",
+		.advice = "Start the missing voters, or repair the network between them."},
+	[HTTP_PROBLEM_NO_SUCCESSOR] = {HTTP_FAILURE, .text = "if {member} fails, no other member can become the leader",
+		.advice = "Correct the problems of the other voters, or repair the network between them."},
 	[HTTP_PROBLEM_DEGRADED_SUCCESSOR] = {HTTP_WARNING, .text = "if {member} fails, {detail}",
 		.advice = "For details, run:", .command = "pg_quorum check"},
-	[HTTP_PROBLEM_FATAL_ZONE] = {HTTP_WARNING, .text = "the loss of zone \"{detail}\" would stop the cluster now"},
+	[HTTP_PROBLEM_FATAL_ZONE] = {HTTP_WARNING, .text = "the loss of zone \"{detail}\" would stop the cluster now",
+		.advice = "Start the missing members of the other zones, or add a member or a witness there."},
 	[HTTP_PROBLEM_MANUAL_FAILOVER] = {HTTP_NOTE, .text = "automatic failover is off",
 		.advice = "If the leader fails, no other member takes over until an operator asks for it."},
 	[HTTP_PROBLEM_STANDBY_CLUSTER] = {HTTP_NOTE,
@@ -268,4 +282,23 @@ http_problem_command(const HttpProblem *problem, const char *directory, char *bu
 		append(buffer, size, *c == '\'' ? "'\\''" : c, *c == '\'' ? 4 : 1);
 	append(buffer, size, "'", quoted ? 1 : 0);
 	return buffer;
+}
+
+/*
+ * Write the advice and the command for a problem to "buffer" (HTTP_HINT_SIZE bytes), as the member
+ * "self" with this data directory reports them.  Returns false if there is no advice.
+ */
+bool
+http_problem_hint(const HttpProblem *problem, const char *self, const char *directory, char *buffer)
+{
+	bool		is_for_other_host = problem->type->on_member && problem->member != NULL &&
+		strcmp(problem->member, self) != 0;
+
+	if (http_problem_advice(problem, buffer) == NULL)
+		return false;
+	if (problem->type->command != NULL)
+		append(buffer, HTTP_HINT_SIZE, " ", 1);
+	(void) http_problem_command(problem, is_for_other_host ? "DIRECTORY" : directory,
+								buffer + strlen(buffer), HTTP_HINT_SIZE - strlen(buffer));
+	return true;
 }

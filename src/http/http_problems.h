@@ -11,6 +11,7 @@
 #include <stddef.h>
 
 #define HTTP_PROBLEM_SIZE	512
+#define HTTP_HINT_SIZE		2048
 
 typedef enum HttpProblemKind
 {
@@ -31,6 +32,8 @@ typedef enum HttpProblemKind
 	HTTP_PROBLEM_OTHER,
 	HTTP_PROBLEM_REPLAY_STALLED,
 	HTTP_PROBLEM_SLOW_FAILOVER,
+	HTTP_PROBLEM_STALLED_FAILOVER,
+	HTTP_PROBLEM_SLOW_RECEIVER,
 	HTTP_PROBLEM_STARTING,
 	HTTP_PROBLEM_ARCHIVE,
 	HTTP_PROBLEM_DUPLICATE_ID,
@@ -102,6 +105,7 @@ typedef struct HttpProblemType
 	bool		is_sql;			/* the command is an SQL statement */
 	bool		on_member;		/* the command must be run on the host of {member} */
 	bool		from_probe;		/* the member works now, but a test predicts a later failure */
+	bool		from_backlog;	/* the leader works, but a backlog would prolong a failover */
 } HttpProblemType;
 
 typedef struct HttpProblem
@@ -126,5 +130,8 @@ extern const char *http_problem_advice(const HttpProblem *problem, char *buffer)
 
 extern const char *http_problem_command(const HttpProblem *problem, const char *directory,
 										char *buffer, size_t size);
+
+extern bool http_problem_hint(const HttpProblem *problem, const char *self, const char *directory,
+							  char *buffer);
 
 #endif							/* PGQ_HTTP_PROBLEMS_H */

@@ -32,8 +32,11 @@
 /* Start of the status reason of a leader whose successor has a long replay ahead. */
 #define PGQ_SLOW_FAILOVER_TEXT	"a failover would take about"
 
-/* Advice for that problem. */
-#define PGQ_SLOW_FAILOVER_ADVICE	"Reduce the write load, or give the standbys more memory or faster disks."
+/* Start of the status reason of a leader whose successor has a backlog, but does not replay it. */
+#define PGQ_STALLED_FAILOVER_TEXT	"a failover could take a long time"
+
+/* Start of the status reason of a leader if a standby that it may need lacks much WAL. */
+#define PGQ_SLOW_RECEIVER_TEXT	"the loss of a voter would stop commits"
 
 /* Start of the status reason while no member can serve before one has replayed its WAL. */
 #define PGQ_AWAITED_REPLAY_TEXT	"writes wait for"

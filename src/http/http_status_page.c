@@ -12,6 +12,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "core/quorum_members.h"
 #include "http.h"
 #include "http_reason_texts.h"
 
@@ -225,6 +226,22 @@ add_lag_cell(const HttpMemberStats *stats, HttpBuffer *body)
 					lag_bar_percent(stats->lag.bytes));
 }
 
+/* If a standby lags, append why, and when it will have caught up. */
+static void
+add_lag_cause(const QuorumLag *lag, HttpBuffer *body)
+{
+	if (lag->cause == QUORUM_LAG_NONE)
+		return;
+	http_buf_printf(body, "<div class=\"quiet\">%s", quorum_lag_cause_name(lag->cause));
+	if (lag->catch_up_known)
+	{
+		http_buf_append(body, ", ");
+		http_buf_append_duration(body, lag->catch_up_us);
+		http_buf_append(body, " left");
+	}
+	http_buf_append(body, "</div>");
+}
+
 static void
 add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index,
 			   HttpBuffer *body)
@@ -262,6 +279,7 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 		http_buf_append(body, "<div class=\"quiet\">the leader</div>");
 	else
 		add_lag_cell(&snapshot->members[index], body);
+	add_lag_cause(&snapshot->members[index].lag, body);
 	http_buf_append(body, "</td></tr>\n");
 }
 

@@ -268,3 +268,13 @@ pgq_features_describe_health(bool is_primary, char *buffer)
 {
 	strlcpy(buffer, pgq_health_get_problem_text_for_peers(is_primary), QUORUM_REASON_SIZE);
 }
+
+/*
+ * Copy the current view, and classify the health of the cluster by it.  Returns false, and changes
+ * neither, if this server is not an active member.  Called in a backend.
+ */
+bool
+pgq_features_classify_health(QuorumView *view, HttpHealthReport *report)
+{
+	return pgq_monitor_classify_health(view, report);
+}

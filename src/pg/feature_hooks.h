@@ -14,6 +14,7 @@
 
 #include "check/check.h"
 #include "core/quorum_types.h"
+#include "http/http_cluster_health_input.h"
 #include "net/transport.h"
 
 extern void pgq_features_tick(const QuorumView *view);
@@ -30,6 +31,8 @@ extern uint8 pgq_features_prewarm_level(void);
 extern void pgq_features_prepare_switchover(const char *successor, uint64 deadline);
 
 extern void pgq_features_ensure_http_server(void);
+
+extern bool pgq_features_classify_health(QuorumView *view, HttpHealthReport *report);
 
 extern void pgq_features_validate_broadcast(const char *payload);
 

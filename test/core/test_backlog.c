@@ -202,11 +202,7 @@ test_estimate(void)
 	lead_with_backlog(100 * MB);
 	(void) replay_for(5, MB);
 	test_claim(estimate().time_us / (1000 * MS) == 95, "the estimate is the backlog at the measured speed");
-	test_claim(!estimate().is_long, "a burst of WAL raises no alarm");
-	(void) replay_for(10, MB);
-	test_claim(estimate().is_long, "a lasting backlog does");
-	(void) replay_for(60, MB);
-	test_claim(!estimate().is_long, "the alarm ends below 30 seconds");
+	(void) replay_for(70, MB);
 	(void) replay_for(60, 0);
 	(void) replay_for(1, MB);
 	test_claim(estimate().time_us / (1000 * MS) == 24, "a pause does not lower the measured speed");

@@ -522,7 +522,7 @@ test_problem_kinds(void)
 		{"b: files are missing or damaged: x", "rejoin --clone -D &#39;/my &#39;\\&#39;&#39;data&#39;</code>"},
 		{"c receives no WAL: cannot follow a", "Its server log"},
 		{"c cannot become the leader: needs a rewind", "rewind</strong>. </li>"},
-		{"c has replayed no WAL for 9 s", "9 s</strong>. </li>"},
+		{"c has replayed no WAL for 9 s", "If a session blocks replay"},
 		{"c: a fault of a later release", "release</strong>. </li>"},
 		{"a: a leader change lost logical replication slot x: files are missing or damaged", "forget_lost_slot"},
 	};

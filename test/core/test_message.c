@@ -104,6 +104,7 @@ fill_answer(QuorumMessage *message)
 	message->foreign_certificate = some(0, 1) == 1;
 	message->cluster_formed = some(0, 1) == 1;
 	message->read_obstacle = (uint8_t) some(0, 255);
+	message->replay_state = (uint8_t) some(0, 255);
 	message->trial = some(0, 1) == 1;
 	message->failed_leaders = (int) some(0, 255);
 	message->unreached = (uint16_t) some(0, UINT16_MAX);
@@ -143,7 +144,8 @@ fill_body(QuorumMessage *message)
 					(uint8_t) some(0, 255), {(QuorumTerm) some(0, 99), some(0, INT64_MAX)},
 				some(0, INT64_MAX), some(0, 1) == 1, some(0, 1) == 1, (QuorumNodeId) some(0, 99),
 				some(0, 1) == 1, (uint8_t) some(0, 255),
-				(QuorumDegradation) some(0, UINT16_MAX), some(0, INT64_MAX), some(0, INT64_MAX)};
+				(QuorumDegradation) some(0, UINT16_MAX), some(0, INT64_MAX), some(0, INT64_MAX),
+				(uint8_t) some(0, 255)};
 			fill_bound(&message->bound);
 			message->wall = message->bound.timeout_us;
 			break;
@@ -520,34 +522,39 @@ try_released(void)
 	test_claim(quorum_hard_state_decode(&back, bytes, size - 12) &&
 			   memcmp(&hard, &back, sizeof(hard)) == 0, "hard state of version 1.0 is read");
 	fill(&message, QUORUM_MSG_HEARTBEAT_ACK);
+	message.replay_state = 0;
+	size = quorum_message_encode(&message, bytes, sizeof(bytes));
+	bytes[MINOR_AT] = 6;
+	test_claim(quorum_message_decode(&heard, bytes, size - 1) &&
+			   is_as_sent(&message, &heard), "an acknowledgement of release 1.8 is decoded");
 	message.trial = false;
 	message.failed_leaders = message.copy = message.unreached = 0;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 4;
-	test_claim(quorum_message_decode(&heard, bytes, size - 5) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 6) &&
 			   is_as_sent(&message, &heard), "an acknowledgement of release 1.4 is decoded");
 	message.foreign_certificate = message.cluster_formed = false;
 	message.read_obstacle = 0;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 3;
-	test_claim(quorum_message_decode(&heard, bytes, size - 8) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 9) &&
 			   is_as_sent(&message, &heard), "an acknowledgement of release 1.3 is decoded");
 	message.data_age_us = message.clock = message.wall = message.slots = message.secret = 0;
 	message.ordered = message.lacks = message.refused_by = message.warm = 0;
 	memset(message.reason, 0, sizeof(message.reason));
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 2;
-	test_claim(quorum_message_decode(&heard, bytes, size - 59) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 60) &&
 			   is_as_sent(&message, &heard), "what nodes of version 1.2 say is understood");
 	message.careful_until = message.source = message.late = message.passes_on = false;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 1;
-	test_claim(quorum_message_decode(&heard, bytes, size - 73) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 74) &&
 			   is_as_sent(&message, &heard), "what nodes of version 1.1 say is understood");
 	message.votes = message.deputy = false;
 	size = quorum_message_encode(&message, bytes, sizeof(bytes));
 	bytes[MINOR_AT] = 0;
-	test_claim(quorum_message_decode(&heard, bytes, size - 75) &&
+	test_claim(quorum_message_decode(&heard, bytes, size - 76) &&
 			   memcmp(&message, &heard, sizeof(message)) == 0, "... and what those of version 1.0 say");
 }
 

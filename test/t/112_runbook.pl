@@ -113,7 +113,7 @@ run_it('pg_quorum', 'pause', '-D', directory($leader));
 alert('QuorumCheckWarning', $leader, $third);
 like(
 	typed('QuorumCheckWarning', $third),
-	qr/^WARN .*automatic failover is paused.*"pg_quorum resume -D \S+" ends the pause/m,
+	qr/^WARN .*automatic failover is paused.*To end the pause, run: pg_quorum resume -D \S/m,
 	'... the command says what ends it');
 alert('QuorumPaused');
 like(typed('QuorumPaused', $third), qr/^automatic failover is on again$/m, '... one command ends it');

@@ -93,7 +93,7 @@ my $sender = $cluster->ask($leader, "SELECT pid FROM quorum.replication WHERE no
 QuorumProcesses::suspend($sender);
 
 my $primary = PostgreSQL::Test::Cluster->new('primary');
-$primary->init(allows_streaming => 1);
+$primary->init(allows_streaming => 'logical');
 $primary->start;
 $primary->safe_psql('postgres', 'CREATE EXTENSION pg_quorum; CREATE TABLE t (id int)');
 $primary->backup('base');
@@ -181,7 +181,29 @@ $cluster->wait_until('the standby streams',
 cmp_ok(seconds_behind($_, '') || 'Inf',
 	'>=', 5, 'after a restart, the time on the ' . $_->name . ' is unknown or includes the downtime')
   for $primary, $standby;
-$_->stop('immediate') for $cascaded, $standby, $primary;
+
+# Every name in quorum.replication has a lag, and so has a slot whose consumer is down.
+$primary->safe_psql('postgres', q{SELECT pg_create_physical_replication_slot('absent', true)});
+$primary->safe_psql('postgres', q{SELECT pg_create_physical_replication_slot('unused')});
+$primary->safe_psql('postgres', q{SELECT pg_create_logical_replication_slot('orders', 'pgoutput')});
+$primary->safe_psql('postgres', q{SELECT pg_logical_emit_message(true, 'x', repeat('x', 1000000)), txid_current()});
+is( $primary->safe_psql(
+		'postgres', q{SELECT quorum.lag('absent') > 1e6, quorum.lag('orders') > 1e6, quorum.lag('unused') IS NULL}),
+	't|t|t',
+	'an inactive slot has a lag if it has a position');
+is($standby->safe_psql('postgres', q{SELECT quorum.lag(node) > 0 FROM quorum.replication WHERE direction = 'from'}),
+	't', 'the name of the upstream server stands for the incoming stream');
+$_->stop('immediate') for $cascaded, $standby;
+my $consumer = IPC::Run::start([
+	'pg_recvlogical', '-d',
+	$primary->connstr('postgres') . ' application_name=shop',
+	qw(--slot=orders --start --no-loop -o proto_version=1 -o publication_names=none -F 1 -s 1 -f /dev/null)
+]);
+is_eventually(
+	sub { $cluster->ask($primary, q{SELECT quorum.lag('shop') < 1e6, quorum.lag('orders') < 1e6, quorum.lag()}) },
+	't|t|', 'a logical consumer has a lag under both names, but is no standby');
+$consumer->kill_kill;
+$primary->stop('immediate');
 
 sub state_in_status
 {

@@ -177,10 +177,8 @@ fill_successor_health(const Survey *survey, HttpCluster *cluster)
 
 	if (survey->electable == 0)
 		return;
-	cluster->successor = "another member";
-	if (result_field(status, 0, "next_leader") == NULL)
-		return;
-	cluster->successor = result_field(status, 0, "next_leader");
+	cluster->successor = PQfnumber(status, "next_leader") < 0 ? "another member" :
+		result_field(status, 0, "next_leader");
 	if (is_true(result_field(status, 0, "next_fails")))
 		cluster->successor_problems = result_field(status, 0, "next_lacks");
 }

@@ -28,7 +28,9 @@ static const char status_sql[] =
 " CASE WHEN acked_term IS NOT NULL THEN 'streaming' END) AS stream, counted, why_not"
 " FROM quorum.replication WHERE direction = 'from' LIMIT 1) r ON true;"
 "SELECT m.*, extract(epoch FROM m.last_heard)::float8 AS last_heard_seconds,"
-" extract(epoch FROM m.lag_interval)::float8 AS lag_seconds, r.node IS NOT NULL AS streamed_to"
+" extract(epoch FROM m.lag_interval)::float8 AS lag_seconds, r.node IS NOT NULL AS streamed_to,"
+/* The column is missing up to version 1.8 of the extension. */
+" extract(epoch FROM (pg_catalog.to_jsonb(m) ->> 'catch_up_time')::interval)::float8 AS catch_up_seconds"
 " FROM quorum.members m LEFT JOIN (SELECT DISTINCT node FROM quorum.replication"
 " WHERE direction = 'to' AND state = 'streaming') r ON r.node = m.name ORDER BY m.node_id";
 

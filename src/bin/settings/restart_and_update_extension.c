@@ -71,12 +71,14 @@ all_data_members_respond(const Survey *survey)
  * Callback for wait_until_cluster_ready().  Returns true if there is a leader, and every member
  * streams and responds.  Problems of the cluster as a whole are ignored: a cluster with only two
  * voters always reports one, and we would wait in vain.  The same holds for failed probes.
+ * The rolling restart itself waits for a standby's backlog, for as long as that shrinks.
  */
 static bool
 is_cluster_healthy(const Survey *survey, const Survey *previous, int64 waited_ms)
 {
 	for (int i = 0; i < survey->health.member_problem_count; i++)
-		if (!survey->health.problems[i].type->from_probe)
+		if (!survey->health.problems[i].type->from_probe &&
+			!survey->health.problems[i].type->from_backlog)
 			return false;
 	return survey->leader != NULL && all_data_members_respond(survey);
 }

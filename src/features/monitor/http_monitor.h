@@ -72,6 +72,8 @@ extern void pgq_monitor_take_snapshot(HttpSnapshot *snapshot, HttpSnapshotLevel 
 
 extern void pgq_monitor_collect_member_stats(HttpSnapshot *snapshot);
 
+extern bool pgq_monitor_classify_health(QuorumView *view, HttpHealthReport *report);
+
 /* ---- health_log.c ------------------------------------------------------------ */
 
 extern void pgq_log_cluster_health_if_changed(const QuorumView *view);

@@ -395,22 +395,37 @@ pgq_monitor_take_snapshot(HttpSnapshot *snapshot, HttpSnapshotLevel level)
 }
 
 /*
+ * Classify the health of the cluster now, and copy the view on which that is based.  Returns false
+ * if this server is not an active member.  The report points to palloc'd memory.  Runs in a
+ * backend.
+ */
+bool
+pgq_monitor_classify_health(QuorumView *view, HttpHealthReport *report)
+{
+	HttpSnapshot *snapshot = palloc0(sizeof(HttpSnapshot));
+	HttpLiveStatus live = {.serves = pgq_gate_is_open_with_valid_lease()};
+
+	snapshot->is_member = pgq_sql_view(&snapshot->view);
+	if (!snapshot->is_member)
+		return false;
+	collect_health_input(snapshot);
+	collect_status_reasons(snapshot);
+	http_build_health_report(snapshot, &live, report);
+	*view = snapshot->view;
+	return true;
+}
+
+/*
  * SQL function quorum.health(): return the state that the metric pg_quorum_cluster_health has now,
  * or NULL if this server is not an active member.  Runs in the calling backend.
  */
 Datum
 pgq_cluster_health(PG_FUNCTION_ARGS)
 {
-	HttpSnapshot *snapshot = palloc0(sizeof(HttpSnapshot));
 	HttpHealthReport *report = palloc0(sizeof(HttpHealthReport));
-	HttpLiveStatus live = {.serves = pgq_gate_is_open_with_valid_lease()};
 
-	snapshot->is_member = pgq_sql_view(&snapshot->view);
-	if (!snapshot->is_member)
+	if (!pgq_monitor_classify_health(palloc(sizeof(QuorumView)), report))
 		PG_RETURN_NULL();
-	collect_health_input(snapshot);
-	collect_status_reasons(snapshot);
-	http_build_health_report(snapshot, &live, report);
 	PG_RETURN_TEXT_P(cstring_to_text(report->health == HTTP_HEALTHY ? "healthy" :
 									 report->health == HTTP_DEGRADED ? "degraded" : "down"));
 }

@@ -654,6 +654,11 @@ advance_step(Step *step, const QuorumView *view)
 		rebroadcast_step(step);
 		if (member->heard && member->replay.must_wait)
 			wait_for_replay(step, member, psprintf("it %s", pgq_reason_for_replay(member, reason)));
+		else if (pgq_lag_of_member(view, member).cause == QUORUM_LAG_RECEIVING)
+		{
+			track_replay_progress(step, member);
+			wait_or_fail(step, "it has not received the request to restart");
+		}
 		else
 			wait_or_fail(step, "it did not restart: see its server log; a member with an older "
 							   "release of pg_quorum must be restarted manually");

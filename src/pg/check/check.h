@@ -44,6 +44,10 @@ extern void pgq_check_logical_slots_survive_failover(PgqReportFinding report,
 extern void pgq_check_all_tables_publications(PgqReportFinding report);
 extern void pgq_check_subscription_workers_allowed(PgqReportFinding report);
 
+/* ---- check_replay.c --------------------------------------------- */
+
+extern void pgq_check_replay(PgqReportFinding report, const QuorumView *view);
+
 /* ---- check_timeline_history_size.c ------------------------------------------------- */
 
 extern void pgq_check_history_file_size(PgqReportFinding report);

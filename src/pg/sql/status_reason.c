@@ -75,6 +75,8 @@ describe_closed_gate(const QuorumView *view, char *buffer)
 			snprintf(buffer, QUORUM_REASON_SIZE, "accepts no writes yet: %s %.70s",
 					 member->member.name,
 					 member->replay.must_wait ? pgq_reason_for_replay(member, replay) :
+					 pgq_lag_of_member(view, member).cause == QUORUM_LAG_RECEIVING ?
+					 "is still receiving the WAL of the previous leader" :
 					 "is running but does not stream; see its reason");
 			return;
 		}
@@ -225,29 +227,44 @@ describe_manual_failover(const QuorumView *view, char *buffer)
 }
 
 /*
- * If the member that would win a failover has a long replay ahead, write a message and return true.
+ * If the loss of one voter would stop commits for a long time, write a message and return true.
+ * Only the leader knows that (rule Q12).
  */
 bool
 pgq_reason_for_slow_failover(const QuorumView *view, char *buffer)
 {
-	const QuorumMemberView *successor = quorum_view_find(view, view->outlook.heir);
+	const QuorumStall *stall = &view->stall;
+	const QuorumMemberView *member = quorum_view_find(view, stall->member);
+	unsigned int seconds = (unsigned int) (stall->time_us / USECS_PER_SEC);
 
-	if (!view->outlook.works || successor == NULL || !successor->replay.is_long)
+	if (!view->outlook.works || member == NULL)
 		return false;
-	snprintf(buffer, QUORUM_REASON_SIZE, PGQ_SLOW_FAILOVER_TEXT " %u s, because %s must first replay %u MB of WAL",
-			 (unsigned int) (successor->replay.time_us / USECS_PER_SEC), successor->member.name,
-			 MEGABYTES(successor->replay.bytes));
+	if (stall->replays && stall->is_guess)
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_STALLED_FAILOVER_TEXT ", because %s must first replay %u MB of WAL, and its replay is %s",
+				 member->member.name, MEGABYTES(stall->bytes),
+				 member->lag.cause >= QUORUM_LAG_BLOCKED ?
+				 quorum_lag_cause_name(member->lag.cause) : "stalled");
+	else if (stall->replays)
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_SLOW_FAILOVER_TEXT " %u s, because %s must first replay %u MB of WAL",
+				 seconds, member->member.name, MEGABYTES(stall->bytes));
+	else if (stall->is_guess)
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_SLOW_RECEIVER_TEXT ", because %s makes no progress in receiving WAL",
+				 member->member.name);
+	else
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_SLOW_RECEIVER_TEXT " for about %u s, because %s must first receive %u MB of WAL",
+				 seconds, member->member.name, MEGABYTES(stall->bytes));
 	return true;
 }
 
 /* Write a message if WAL replay has been stalled for too long. */
 static void
-describe_stalled_replay(char *buffer)
+describe_stalled_replay(const QuorumMemberView *self, char *buffer)
 {
 	int			seconds = pgq_replay_stalled_seconds();
 
 	if (seconds > 0)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_REPLAY_STALLED_TEXT " for %u s", (unsigned int) seconds);
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_REPLAY_STALLED_TEXT " for %u s%s", (unsigned int) seconds,
+				 self != NULL && self->lag.cause == QUORUM_LAG_BLOCKED ? ", because a session blocks replay" : "");
 }
 
 /*
@@ -384,7 +401,7 @@ static void
 describe_learner_problem(const QuorumView *view, const QuorumMemberView *self, char *buffer)
 {
 	if (!pgq_shared->is_delayed)
-		describe_stalled_replay(buffer);
+		describe_stalled_replay(self, buffer);
 	if (buffer[0] == '\0')
 		describe_failed_probe(view, buffer);
 	if (buffer[0] == '\0')
@@ -440,7 +457,7 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 	else if (buffer[0] == '\0' && !view->electable)
 		strlcpy(buffer, view->not_electable, QUORUM_REASON_SIZE);
 	if (buffer[0] == '\0')
-		describe_stalled_replay(buffer);
+		describe_stalled_replay(self, buffer);
 	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && !view->gate_open)
 		describe_closed_gate(view, buffer);
 	if (buffer[0] == '\0' && self != NULL)

@@ -387,6 +387,7 @@ collect_stream_facts(QuorumFacts *facts, const PgqStreamReport *report)
 	}
 	facts->incomplete_bytes = count_incomplete_bytes(facts, report);
 	facts->read_obstacle = (uint8_t) find_read_obstacle(facts);
+	facts->replay_state = (uint8_t) pgq_replay_find_state(facts);
 }
 
 /*
@@ -468,6 +469,7 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 		pg_atomic_read_u32(&pgq_shared->smart_shutdown) != 0)
 		facts->postmaster_hangs = true;
 	facts->sync_ready = true;
+	facts->segment_size = (uint64) wal_segment_size;
 	facts->source = facts->phase == QUORUM_PHASE_PRIMARY ? QUORUM_NO_NODE : report.last_source;
 	facts->passes_on = can_cascade_wal(facts);
 	facts->occupied = switchover_would_disrupt_work();

@@ -121,6 +121,41 @@ find_replay_blocker(pid_t *startup_pid)
 	return found;
 }
 
+static bool
+has_apply_delay(void)
+{
+	const char *delay = GetConfigOption("recovery_min_apply_delay", true, false);
+
+	return delay != NULL && atoi(delay) != 0;
+}
+
+/*
+ * Return what holds up the replay of this server, for QuorumFacts.replay_state.  The positions and
+ * the stream in "facts" must be set.  Called in the quorum worker.
+ */
+QuorumLagCause
+pgq_replay_find_state(const QuorumFacts *facts)
+{
+	XLogRecPtr	flushed = Max(facts->stream_flush, facts->replay_lsn);
+	pid_t		startup_pid;
+
+	if (facts->phase == QUORUM_PHASE_PRIMARY)
+		return QUORUM_LAG_NONE;
+	if (facts->phase == QUORUM_PHASE_STANDBY && !facts->streaming)
+		return QUORUM_LAG_DISCONNECTED;
+	if (GetRecoveryPauseState() != RECOVERY_NOT_PAUSED)
+		return QUORUM_LAG_PAUSED;
+	if (find_replay_blocker(&startup_pid) != BLOCKER_NONE)
+		return QUORUM_LAG_BLOCKED;
+	if (has_apply_delay())
+		return QUORUM_LAG_DELAYED;
+
+	/* Replay cannot use WAL before it is flushed. */
+	return facts->stream_flush != 0 &&
+		facts->position.lsn > flushed + (flushed - facts->replay_lsn) ?
+		QUORUM_LAG_RECEIVING : QUORUM_LAG_REPLAYING;
+}
+
 /*
  * Return true if the backend is blocked sending to its client, or is waiting for it during login,
  * when it has no role yet.
@@ -173,10 +208,9 @@ static void
 track_replay_stall(const QuorumFacts *facts)
 {
 	static XLogRecPtr last;
-	const char *delay = GetConfigOption("recovery_min_apply_delay", true, false);
 	bool		replay_pending = facts->phase == QUORUM_PHASE_STANDBY && !facts->late &&
 		facts->position.lsn > facts->replay_lsn + XLOG_BLCKSZ &&
-		GetRecoveryPauseState() == RECOVERY_NOT_PAUSED && (delay == NULL || atoi(delay) == 0);
+		GetRecoveryPauseState() == RECOVERY_NOT_PAUSED && !has_apply_delay();
 
 	if (!replay_pending)
 		pg_atomic_write_u64(&pgq_shared->replay_stalled_since, 0);
