@@ -1,10 +1,11 @@
 /*
  * health_log.c
- *	  Write changes of the cluster's health to the leader's server log, and share problems.
+ *	  Record changes of the cluster's health on the leader, and share problems.
  *
  * The classification is the one that the status page, the metrics and "pg_quorum status" use (see
  * src/http/http_cluster_health.c).  Restarting members are briefly unreachable, so a new state is
- * logged only after it has lasted for STABLE_PERIOD_US.  This code runs in the quorum worker.
+ * logged only after it has lasted for STABLE_PERIOD_US.  The server log has the first problem, and
+ * quorum.history that of each member.  This code runs in the quorum worker.
  *
  * So that all members report the same health, a standby sends its own problem to the leader, and
  * the leader sends one problem to all members (see quorum_leader_health_text.c).
@@ -16,6 +17,7 @@
 #include "pgstat.h"
 
 #include "base/guc.h"
+#include "base/history.h"
 #include "commit/commit_gate_and_lease.h"
 #include "core/quorum_words.h"
 #include "http/http.h"
@@ -23,12 +25,24 @@
 #include "sql/sql.h"
 
 #define STABLE_PERIOD_US	UINT64CONST(10000000)
+#define RECORDED_PERIOD_US	UINT64CONST(5000000)	/* the same for quorum.history */
 
 /*
  * Minimum number of voters for logging changes of the cluster's health.  A smaller cluster always
  * counts as degraded, but its size is the administrator's choice, so we do not warn about it.
  */
 #define VOTERS_MIN	3
+
+/* What quorum.history knows of the current problem of a member, or of the whole cluster. */
+typedef struct ProblemRecord
+{
+	char		member[QUORUM_NAME_SIZE];	/* empty for the cluster */
+	uint64		began_at;		/* there has been a problem since then; 0 = there is none */
+	HttpProblemKind kind;		/* at the last tick */
+	uint64		kind_since;
+	HttpProblemKind recorded_kind;
+	char		text[PGQ_HISTORY_DETAIL_SIZE];	/* as last recorded; empty = not recorded yet */
+} ProblemRecord;
 
 /* Results of the last tick: this server's own problem, and on a leader that of any member. */
 static char own_problem[QUORUM_REASON_SIZE];
@@ -74,18 +88,85 @@ choose_problem_for_peers(const HttpHealthReport *report)
 static void
 log_problem(const HttpProblem *problem)
 {
-	bool		is_for_other_host = problem->type->on_member && problem->member != NULL &&
-		strcmp(problem->member, pgq_node_name) != 0;
-	char		advice[HTTP_PROBLEM_SIZE] = "";
-	char		command[HTTP_PROBLEM_SIZE + MAXPGPATH];
+	char		hint[HTTP_HINT_SIZE] = "";
 
-	(void) http_problem_advice(problem, advice);
-	if (http_problem_command(problem, is_for_other_host ? "DIRECTORY" : DataDir, command,
-							 sizeof(command)) == NULL)
-		snprintf(command, sizeof(command), "\"pg_quorum status -D %s\" shows all members.", DataDir);
+	(void) http_problem_hint(problem, pgq_node_name, DataDir, hint);
 	ereport(WARNING,
 			(errmsg("quorum: the cluster is degraded: %s", problem->text),
-			 errhint("%s%s%s", advice, advice[0] != '\0' ? " " : "", command)));
+			 problem->type->command != NULL ? errhint("%s", hint) :
+			 errhint("%s%s\"pg_quorum status -D %s\" shows all members.", hint, hint[0] != '\0' ? " " : "", DataDir)));
+}
+
+/*
+ * Record in quorum.history when the problem of one member, or of the whole cluster, begins, changes
+ * its kind or ends.  "problem" is NULL if there is none now.
+ */
+static void
+record_problem(ProblemRecord *record, const HttpProblem *problem, QuorumTerm term)
+{
+	uint64		now = pgq_now_mono();
+
+	if (problem == NULL)
+	{
+		if (record->text[0] != '\0')
+			pgq_history_tell("problem_ended", term, record->member, record->text,
+							 (now - record->began_at) / 1000.0);
+		memset(record, 0, sizeof(*record));
+		return;
+	}
+	if (record->began_at == 0 || problem->kind != record->kind)
+		record->kind_since = now;
+	if (record->began_at == 0)
+		record->began_at = now;
+	record->kind = problem->kind;
+	if (now - record->kind_since < RECORDED_PERIOD_US ||
+		(record->text[0] != '\0' && record->recorded_kind == problem->kind))
+		return;
+	record->recorded_kind = problem->kind;
+	strlcpy(record->text, problem->text, sizeof(record->text));
+	pgq_history_tell("problem_began", term, record->member, record->text,
+					 (now - record->kind_since) / 1000.0);
+}
+
+/*
+ * Return the problem of the named member, or the first one of the whole cluster if the name is
+ * empty.  Returns NULL if there is none.
+ */
+static const HttpProblem *
+find_problem(const QuorumView *view, const HttpHealthReport *report, const char *name)
+{
+	for (int i = 0; i < report->problem_count; i++)
+	{
+		const HttpProblem *problem = &report->problems[i];
+		bool		of_member = i < report->member_problem_count && problem->member != NULL &&
+			!problem->type->from_backlog;
+
+		if (problem->type->severity != HTTP_NOTE &&
+			(of_member ? strcmp(problem->member, name) == 0 :
+			 name[0] == '\0' && view->outlook.voters >= VOTERS_MIN))
+			return problem;
+	}
+	return NULL;
+}
+
+/* Update quorum.history for the problems of each member, and for those of the whole cluster. */
+static void
+record_problems(const QuorumView *view, const HttpHealthReport *report)
+{
+	static ProblemRecord records[QUORUM_MAX_NODES + 1];
+
+	for (int i = 0; i <= QUORUM_MAX_NODES; i++)
+	{
+		ProblemRecord *record = &records[i];
+		const char *name = i < view->member_count ? view->members[i].member.name : "";
+
+		/* The removal of a member moves the later ones to other places. */
+		if (strcmp(record->member, name) != 0)
+			record_problem(record, NULL, view->term);
+		strlcpy(record->member, name, sizeof(record->member));
+		if (name[0] != '\0' || i == QUORUM_MAX_NODES)
+			record_problem(record, find_problem(view, report, name), view->term);
+	}
 }
 
 /*
@@ -144,6 +225,7 @@ pgq_log_cluster_health_if_changed(const QuorumView *view)
 		return;
 	classify_cluster(view, reason, &report);
 	strlcpy(member_problem, choose_problem_for_peers(&report), sizeof(member_problem));
+	record_problems(view, &report);
 	if (view->outlook.voters >= VOTERS_MIN)
 		log_stable_change(view, &report);
 }

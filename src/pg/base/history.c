@@ -30,6 +30,7 @@
 #define HISTORY_FILE		HISTORY_DIR "/history"
 #define HISTORY_TEMP		HISTORY_DIR "/history.tmp"
 #define LINES_KEPT			1000
+#define MEMBER_LINES_KEPT	250	/* at least, in addition; see copy_newest_lines() */
 #define LINES_MAX			1500
 #define LINE_SIZE			512
 #define READ_BYTES_MAX		(1024 * 1024)	/* nobody reads more, whoever wrote it */
@@ -233,36 +234,64 @@ count_lines(void)
 	close(fd);
 }
 
+/* Return true if the line is an event that a member causes whenever it fails or returns. */
+static bool
+is_member_event(const char *line)
+{
+	static const char *const events[] = {"\tproblem_began\t", "\tproblem_ended\t", "\tleft_out\t",
+		"\ttaken_in\t", "\tmembers_changed\t", "\trefused\t", "\twal_low\t", "\tsite_given_up\t",
+	"\tsite_caught_up\t"};
+	const char *event = strchr(line, '\t');
+
+	for (size_t i = 0; i < lengthof(events) && event != NULL; i++)
+		if (strncmp(event, events[i], strlen(events[i])) == 0)
+			return true;
+	return false;
+}
+
+/*
+ * Copy the newest lines.  The events of members have a limit of their own, so that a flapping
+ * member displaces no leader change.  Returns the number of lines, or -1 after an error.
+ */
+static int
+copy_newest_lines(FILE *from, FILE *to)
+{
+	char		line[LINE_SIZE];
+	int			left[2] = {0};	/* lines that are yet to be read, by is_member_event() */
+	int			limit[2];
+	int			copied = 0;
+
+	while (fgets(line, sizeof(line), from) != NULL)
+		left[is_member_event(line)]++;
+	if (ferror(from) || fseek(from, 0, SEEK_SET) != 0)
+		return -1;
+	limit[false] = LINES_KEPT;
+	limit[true] = Max(MEMBER_LINES_KEPT, LINES_KEPT - left[false]);
+	while (fgets(line, sizeof(line), from) != NULL)
+	{
+		bool		of_member = is_member_event(line);
+
+		if (left[of_member]-- > limit[of_member])
+			continue;
+		if (fputs(line, to) == EOF)
+			return -1;
+		copied++;
+	}
+	return ferror(from) ? -1 : copied;
+}
+
 /* Keep the newest lines.  Whatever fails: the file stays as it is. */
 static void
 trim(void)
 {
-	char		block[4096];
-	int			skip = file_lines - LINES_KEPT;
-	ssize_t		length = -1;
-	bool		ok = true;
-	int			from = open(HISTORY_FILE, O_RDONLY | PG_BINARY);
-	int			to = open(HISTORY_TEMP, O_WRONLY | O_CREAT | O_TRUNC | PG_BINARY,
-						  pg_file_create_mode);
+	FILE	   *from = fopen(HISTORY_FILE, PG_BINARY_R);
+	FILE	   *to = fopen(HISTORY_TEMP, PG_BINARY_W);
 
-	if (from < 0 || to < 0)
-		ok = false;
-	while (ok && (length = read(from, block, sizeof(block))) > 0)
-	{
-		ssize_t		start = 0;
-
-		while (skip > 0 && start < length)
-			skip -= block[start++] == '\n';
-		if (start < length)
-			ok = write(to, block + start, length - start) == length - start;
-	}
-	if (from >= 0)
-		close(from);
-	if (to >= 0 && close(to) != 0)
-		ok = false;
-	if (ok && length == 0 && rename(HISTORY_TEMP, HISTORY_FILE) == 0)
-		file_lines = LINES_KEPT;
-	else
+	file_lines = from != NULL && to != NULL ? copy_newest_lines(from, to) : -1;
+	if (from != NULL)
+		fclose(from);
+	if ((to != NULL && fclose(to) != 0) || file_lines < 0 ||
+		rename(HISTORY_TEMP, HISTORY_FILE) != 0)
 	{
 		ereport(LOG,
 				(errcode_for_file_access(),
