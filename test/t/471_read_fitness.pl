@@ -35,6 +35,14 @@ sub configure
 	return;
 }
 
+# ---- the first forwarded session goes from one standby to another ----
+
+configure($standbys[0], 'SELECT pg_wal_replay_pause()');
+$cluster->wait_until('only one standby is fit',
+	sub { http_status($standbys[0], '/replica') == 503 && http_status($standbys[1], '/replica') == 200 });
+is(place($standbys[0], $roles[0]), $standbys[1]{quorum_name}, 'a standby has the leader create the proxy role');
+configure($standbys[0], 'SELECT pg_wal_replay_resume()');
+
 # ---- a client always gets the same standby -------------------------------------------------------
 
 # Wait for both standbys, because each reports separately to the leader that it can serve reads.

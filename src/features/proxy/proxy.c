@@ -99,7 +99,7 @@ static bool
 belongs_elsewhere(PgqRoute route)
 {
 	return route == PGQ_ROUTE_LEADER ? RecoveryInProgress() :
-		route == PGQ_ROUTE_STANDBY && (login.outdated || !pgq_proxy_local_standby_is_fit());
+		route == PGQ_ROUTE_STANDBY && (login.outdated || !pgq_proxy_local_standby_is_fit(true));
 }
 
 /*
@@ -473,6 +473,27 @@ build_ticket(const PgqProxyTarget *target)
 }
 
 /*
+ * Have the leader create or repair the proxy role.  A standby does that by logging in as the role,
+ * because the leader acts when a member fails to authenticate.
+ */
+static void
+request_role_repair(void)
+{
+	static QuorumView view;
+	PgqProxyTarget leader = {.is_leader = true};
+	char	   *reason;
+
+	if (!RecoveryInProgress())
+		pgq_proxy_launch_role_repair_if_needed(MyDatabaseId);
+	else if (pgq_shmem_copy_view(&view) && pgq_follow_find_leader(&view, &leader.member) &&
+			 !pgq_proxy_leader_port_is_unreachable())
+	{
+		(void) pgq_proxy_log_in(&leader, pgq_proxy_build_inquiry_option(), &reason);
+		pgq_proxy_disconnect(&leader);
+	}
+}
+
+/*
  * Handle a failed login to the target.  Raises FATAL if a retry is pointless.  A full leader gives
  * the error that a directly connected client would get.  The other errors concern only the proxy,
  * so the client should try its next host (rule J13).
@@ -492,7 +513,7 @@ handle_login_failure(PgqProxyLoginResult result, const char *reason)
 		/* Try this standby again: it will soon have replayed the new or repaired proxy role. */
 		if (result == PGQ_LOGIN_WRONG_PASSWORD && role_retries_left-- > 0)
 		{
-			pgq_proxy_launch_role_repair_if_needed(MyDatabaseId);
+			request_role_repair();
 			login.tried_count--;
 		}
 	}

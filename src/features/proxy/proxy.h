@@ -151,7 +151,7 @@ extern void pgq_proxy_disconnect(PgqProxyTarget *target);
 
 /* ---- proxy_choose_standby.c ------------------------------------------------------------------ */
 
-extern bool pgq_proxy_local_standby_is_fit(void);
+extern bool pgq_proxy_local_standby_is_fit(bool compare_lag);
 
 extern bool pgq_proxy_choose_standby(const QuorumView *view, const QuorumNodeId *tried, int tries,
 									 QuorumMember *target);

@@ -469,7 +469,7 @@ pgq_proxy_recheck_accepted_session(void)
 						   "instead.")));
 
 	/* The proxy's information may be old, or lack the obstacle if its release is older (Q9). */
-	if (RecoveryInProgress() && !pgq_proxy_local_standby_is_fit())
+	if (RecoveryInProgress() && !pgq_proxy_local_standby_is_fit(false))
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 				 errmsg("this standby is currently not available for read-only sessions"),
