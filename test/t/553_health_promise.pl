@@ -56,7 +56,8 @@ my $cluster = QuorumCluster->new(
 	'promise',
 	nodes => 3,
 	lease => 3000,
-	conf => "recovery_prefetch = off\nmax_standby_streaming_delay = -1\nwal_init_zero = off\nquorum.allow_drills = on");
+	conf =>
+	  "recovery_prefetch = off\nmax_standby_streaming_delay = 10min\nwal_init_zero = off\nquorum.allow_drills = on");
 my ($leader, $standby, $other);
 
 $cluster->on_leader('CREATE TABLE t (n int); CREATE ROLE reader LOGIN');
