@@ -37,6 +37,7 @@ typedef struct QuorumLagTracker
 	QuorumLsn	reported_end;	/* the end of the leader's WAL in that report */
 	QuorumStall stall;			/* as currently reported */
 	QuorumTime	stall_agreed_at;	/* mono: when the estimate last agreed with that report */
+	QuorumTime	incomplete_at;	/* mono: when the gate was last closed, or a voter had no stream */
 	QuorumMemberProgress members[QUORUM_MAX_NODES];
 } QuorumLagTracker;
 

@@ -207,12 +207,16 @@ quorum_lag_estimate_track_stall(QuorumLagTracker *tracker, const QuorumNode *nod
 	QuorumStall promotion;
 	QuorumStall stall;
 	QuorumTime	time_us;
+	QuorumTime	grace_us;
 	bool		is_long;
 
+	for (int i = 0; i < view->member_count; i++)
+		if (view->members[i].in_sync_rule && view->members[i].lag.cause == QUORUM_LAG_DISCONNECTED)
+			tracker->incomplete_at = node->now.mono;
 	if (!view->gate_open)
 	{
 		memset(&tracker->stall, 0, sizeof(tracker->stall));
-		tracker->stall_agreed_at = node->now.mono;
+		tracker->stall_agreed_at = tracker->incomplete_at = node->now.mono;
 		return;
 	}
 	promotion = estimate_promotion(node, view);
@@ -224,9 +228,13 @@ quorum_lag_estimate_track_stall(QuorumLagTracker *tracker, const QuorumNode *nod
 	stall.time_us = time_us;
 
 	is_long = time_us > (was_long ? SHORT_STALL_US : LONG_STALL_US);
-	if (is_long == was_long || time_us <= QUORUM_SHORT_REPLAY_S * SECOND_US ||
-		node->now.mono - tracker->stall_agreed_at >=
-		(is_long && stall.is_guess ? LONG_STALL_US : GRACE_US))
+	grace_us = is_long && stall.is_guess ? LONG_STALL_US : GRACE_US;
+
+	/* What a standby lacks when its stream begins is no burst, and must not seem healthy first. */
+	if (is_long ? !stall.replays && node->now.mono - tracker->incomplete_at < GRACE_US :
+		time_us <= QUORUM_SHORT_REPLAY_S * SECOND_US)
+		grace_us = 0;
+	if (is_long == was_long || node->now.mono - tracker->stall_agreed_at >= grace_us)
 	{
 		tracker->stall = is_long ? stall : (QuorumStall) {0};
 		tracker->stall_agreed_at = node->now.mono;

@@ -72,7 +72,7 @@ lead(int voters)
 	verdict_changes = 0;
 	for (int id = 2; id <= voters; id++)
 		standbys[id] = (Standby) {FAST, FAST, QUORUM_LAG_REPLAYING, wal_end, wal_end};
-	run_for(2);
+	run_for(12);
 }
 
 static void
@@ -126,6 +126,15 @@ test_receiving(void)
 	test_claim(verdict_changes == 1, "an estimate that varies around the limit does not change the verdict");
 	run_for(16);
 	test_claim(is_healthy() && verdict_changes == 2, "the stall is no longer reported when it would be short");
+
+	lead(3);
+	standbys[3] = (Standby) {0, FAST, QUORUM_LAG_DISCONNECTED, wal_end, wal_end};
+	write_burst(100 * MB, 40);
+	test_claim(is_healthy() && lag_of(3).cause == QUORUM_LAG_DISCONNECTED, "a missing stream is another problem");
+	standbys[3].link_speed = MB;
+	standbys[3].state = QUORUM_LAG_REPLAYING;
+	run_for(1);
+	test_claim(host.view.stall.member == 3, "a voter that returns with a backlog is reported at once");
 
 	lead(3);
 	host.facts.segment_size = 16 * MB;

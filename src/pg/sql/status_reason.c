@@ -248,8 +248,8 @@ pgq_reason_for_slow_failover(const QuorumView *view, char *buffer)
 		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_SLOW_FAILOVER_TEXT " %u s, because %s must first replay %u MB of WAL",
 				 seconds, member->member.name, MEGABYTES(stall->bytes));
 	else if (stall->is_guess)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_SLOW_RECEIVER_TEXT ", because %s makes no progress in receiving WAL",
-				 member->member.name);
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_SLOW_RECEIVER_TEXT ", because %s must first receive %u MB of WAL, and no progress has been measured",
+				 member->member.name, MEGABYTES(stall->bytes));
 	else
 		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_SLOW_RECEIVER_TEXT " for about %u s, because %s must first receive %u MB of WAL",
 				 seconds, member->member.name, MEGABYTES(stall->bytes));
