@@ -485,7 +485,9 @@ dispatch(CoreEvent event, uint32_t param)
 			boot(event == CORE_BOOT_LOST);
 			break;
 		case CORE_UNUSABLE:
-			local.disk.recovering = true;
+			/* The last ack_floor may not have been saved, so rule P15 need not notice the loss. */
+			local.disk.ack_floor = (QuorumWalPos) {0, 0};
+			local.disk.recovering |= scope.broken != BREAK_SCAN_REWOUND;
 			break;
 		case CORE_AGE:
 			canon_age(&local, param);

@@ -343,8 +343,7 @@ fail_replay(Outcome *outcome, int node, int source)
 	Pg			pg;
 
 	node_dies(outcome, node);
-	if (scope.broken != BREAK_SCAN_REWOUND)
-		world_core(outcome, node, CORE_UNUSABLE, 0, false); /* W16, without a new claim */
+	world_core(outcome, node, CORE_UNUSABLE, 0, false); /* W16, without a new claim */
 	pg = *world_pg(&outcome->world, node);
 	memcpy(pg.log, world_pg(&outcome->world, source)->log, sizeof(pg.log));
 	memset(pg.needs, 0, sizeof(pg.needs));
