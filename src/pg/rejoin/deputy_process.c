@@ -29,6 +29,7 @@
 #include "postmaster/postmaster.h"
 #include "storage/fd.h"
 #include "storage/ipc.h"
+#include "storage/pg_shmem.h"
 
 #include "base/guc.h"
 #include "base/log_event_watch.h"
@@ -38,6 +39,7 @@
 #include "shared/running_copy_markers.h"
 
 #define DEPUTY_PROGRAM	"pg_quorum_witness"
+#define DETACH_TIMEOUT_MS	10000
 #define STOP_TIMEOUT_MS	2000	/* time after SIGTERM to finish writing the state file */
 
 /*
@@ -114,6 +116,31 @@ start_deputy_on_worker_exit(const char *message)
 }
 
 /*
+ * Run the deputy in a child process, and return its PID or -1.  Waits until the child has detached
+ * from shared memory, because the restarted server would take it for a backend and refuse to start.
+ */
+static pid_t
+fork_deputy(const char **argv)
+{
+	int			detached[2];
+	pid_t		pid;
+
+	if (pipe2(detached, O_CLOEXEC) != 0)
+		return -1;
+	pid = pgq_program_fork();
+	if (pid == 0)
+	{
+		PGSharedMemoryDetach();
+		pgq_program_become(argv, NULL, STDERR_FILENO);
+	}
+	close(detached[1]);
+	while (poll(&(struct pollfd) {.fd = detached[0]}, 1, DETACH_TIMEOUT_MS) < 0 && errno == EINTR)
+		;
+	close(detached[0]);
+	return pid;
+}
+
+/*
  * Start the deputy, the helper process that votes and answers heartbeats for this member while its
  * server is down.  Does nothing if it is already running or cannot run.  Must be called in the
  * postmaster while there is no quorum worker.
@@ -144,9 +171,7 @@ pgq_deputy_start(void)
 	if (deputy_pid != 0 || !pgq_program_find(DEPUTY_PROGRAM, path) ||
 		!pgq_guc_current_values_allow_membership(&report))
 		return;
-	deputy_pid = pgq_program_fork();
-	if (deputy_pid == 0)
-		pgq_program_become(argv, NULL, STDERR_FILENO);
+	deputy_pid = fork_deputy(argv);
 	if (deputy_pid < 0)
 	{
 		ereport(LOG, (errmsg("could not fork: %m")));
