@@ -94,7 +94,7 @@ sub rewind_held
 }
 
 # Give the leader WAL that it does not flush.  The rewound data need that WAL, and pg_rewind cannot copy it.
-my ($session, $walwriter);
+my ($session, $walwriter, $last_segment);
 
 sub write_unflushed
 {
@@ -107,14 +107,16 @@ sub write_unflushed
 
 	# The last complete record is then followed by an incomplete one across a segment boundary.
 	$session->ask('SELECT pg_switch_wal()');
+	$last_segment = $session->ask("SELECT pg_walfile_name(pg_logical_emit_message(true, 'test', 'complete'))");
 	$session->ask("SELECT pg_logical_emit_message(false, 'test', repeat('x', 1100000))");
 	return;
 }
 
 sub acknowledges
 {
-	return $session->ask("SELECT count(*) FROM pg_stat_replication, quorum.members WHERE flush_lsn IS NOT NULL"
-		  . " AND application_name = 'quorum_' || node_id AND name = '$node->{quorum_name}'");
+	return $session->ask(
+			"SELECT count(*) FROM pg_stat_replication AS r, quorum.members WHERE r.flush_lsn IS NOT NULL"
+		  . " AND application_name = 'quorum_' || node_id AND name = '$node->{quorum_name}'") // die $session->error;
 }
 
 sub claim { return QuorumState::of($node)->{votes_by}[1] }
@@ -155,6 +157,12 @@ like(
 	rewind_held(\&write_unflushed),
 	qr/need the WAL up to/,
 	'a rewound member verifies WAL that does not suffice for its data');
+
+# Let it receive complete records too.
+$cluster->kill_all($node);
+unlink($node->data_dir . "/pg_wal/$last_segment") or die "$last_segment: $!\n";
+$offset = $cluster->log_size($node);
+$cluster->start_without_waiting($node);
 log_until(qr/receiving timeline/);
 ok(!$cluster->seen_within(2, \&acknowledges), '... and acknowledges nothing without the rest');
 ok(claim(), '... and keeps its claim');
@@ -162,8 +170,10 @@ ok(claim(), '... and keeps its claim');
 my ($worker) = $cluster->process($node, QuorumProcesses::worker_title());
 QuorumProcesses::suspend($worker);
 kill 'CONT', $walwriter;
-commit_row($cluster, $leader);
-ok(!$cluster->seen_within(1, \&acknowledges), 'it acknowledges nothing while the claim is in its state file');
+my $flushed = commit_row($cluster, $leader);
+wait_for_sql($cluster, $leader, 'the needed WAL',
+	"count(*) = 2 FROM pg_stat_replication WHERE write_lsn >= '$flushed'");
+ok(!acknowledges(), 'it acknowledges nothing while the claim is in its state file');
 kill 'CONT', $worker;
 commit_without_other();
 unlike(
