@@ -120,9 +120,14 @@ test_receiving(void)
 	run_for(10);
 	test_claim(!lag_of(3).catch_up_known, "a lag that does not shrink has no catch-up time");
 	write_speed = 0;
-	run_for(61);
-	for (int i = 0; i < 10; i++)
-		write_burst(4 * MB, 4);
+	run_for(62);
+	for (int i = 0; i < 3; i++)
+	{
+		write_speed = MB;
+		run_for(15);
+		write_speed = 0;
+		write_burst(15 * MB, 15);
+	}
 	test_claim(verdict_changes == 1, "an estimate that varies around the limit does not change the verdict");
 	run_for(16);
 	test_claim(is_healthy() && verdict_changes == 2, "the stall is no longer reported when it would be short");
@@ -138,11 +143,14 @@ test_receiving(void)
 
 	lead(3);
 	host.facts.segment_size = 16 * MB;
-	write_burst(10 * MB, 60);
+	write_burst(4 * MB, 1);
+	standbys[3].link_speed = write_speed;
+	write_burst(MB / 20, 30);
 	test_claim(verdict_changes == 0, "the speed of a current standby says nothing about its link");
 	standbys[3].link_speed = MB / 5;
-	write_burst(8 * MB, 25);
-	test_claim(host.view.stall.member == 3 && host.view.stall.bytes < 6 * MB,
+	write_speed = 0;
+	write_burst(4 * MB, 17);
+	test_claim(host.view.stall.member == 3 && host.view.stall.bytes < 4 * MB,
 			   "the estimate includes the part of a segment that a failover would send again");
 
 	lead(3);
