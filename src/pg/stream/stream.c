@@ -30,12 +30,15 @@
  */
 #include "postgres.h"
 
+#include "access/timeline.h"
 #include "access/xlog.h"
+#include "access/xlogarchive.h"
 #include "access/xlogrecovery.h"
 #include "access/xlog_internal.h"
 #include "miscadmin.h"
 #include "port/pg_bswap.h"
 #include "replication/walreceiver.h"
+#include "storage/fd.h"
 #include "storage/ipc.h"
 #include "utils/guc.h"
 
@@ -46,6 +49,7 @@
 #include "base/server_layout.h"
 #include "base/slot_name.h"
 #include "follow_leader.h"
+#include "net/replace_file.h"
 #include "receiver_watchdog.h"
 #include "slotsync/slotsync.h"
 #include "stream.h"
@@ -54,6 +58,7 @@
 #include "wal/consistent.h"
 #include "wal/timeline.h"
 #include "wal/walcopy.h"
+#include "wal/walfiles.h"
 #include "wal/walsync.h"
 #include "wal_ack.h"
 #include "wal_repair.h"
@@ -85,6 +90,7 @@ static struct
 	PgqTimelines history;
 	char	   *history_file;	/* its text, until PostgreSQL asks for it; NULL if none */
 	int			history_length;
+	bool		history_unsynced;	/* we have stored that file, but its name may not be durable */
 	XLogRecPtr	claimed;		/* the message that is being written ends here */
 	bool		drained;		/* the last receive found no message, so none awaits a reply */
 	bool		parted;			/* from its leader: this process goes over to the next one */
@@ -112,6 +118,8 @@ static void stream_part(const char *why);
 static void stream_go_over(WalReceiverConn *conn);
 static void stream_arrived(void);
 static void stream_check_history(WalReceiverConn *conn);
+static void stream_store_history(void);
+static void stream_sync_history(void);
 static PgqStreamStart stream_start(WalReceiverConn *conn, const WalRcvStreamOptions *options);
 static uint64 reply_position(const char *reply, int offset);
 static void stream_record_ack(XLogRecPtr flush);
@@ -239,8 +247,43 @@ stream_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 
 	/* the caller fetches missing history files next, which may hang as well */
 	pgq_archive_set_walreceiver_archive_mode(false);
+	stream_store_history();
 	pgq_stream_set_terminate_timeout(PGQ_STREAM_COMMAND_MS);
 	return pstrdup(own_sysid);
+}
+
+/*
+ * P12: store the leader's history file with one sync, where PostgreSQL would need four.  Its name
+ * becomes durable together with that of the timeline's first segment.  If an earlier history file
+ * is missing too, or the write fails, PostgreSQL finds no file and stores it as usual.
+ */
+static void
+stream_store_history(void)
+{
+	char		name[MAXFNAMELEN];
+	char		path[MAXPGPATH];
+	char		temp[MAXPGPATH];
+
+	if (stream.history_file == NULL || existsTimeLineHistory(stream.term) ||
+		(stream.term > 2 && !existsTimeLineHistory(stream.term - 1)))
+		return;
+	TLHistoryFileName(name, stream.term);
+	TLHistoryFilePath(path, stream.term);
+	snprintf(temp, sizeof(temp), PGQ_WALFILES_TEMP ".history.%d", MyProcPid);
+	if (!pgq_file_replace_via_temp_file(temp, path, stream.history_file, stream.history_length,
+										true))
+		return;
+	XLogArchiveForceDone(name);
+	stream.history_unsynced = true;
+}
+
+/* Recovery finds no WAL of a timeline without its history file, so this precedes a stream (P6). */
+static void
+stream_sync_history(void)
+{
+	if (stream.history_unsynced)
+		fsync_fname(XLOGDIR, true);
+	stream.history_unsynced = false;
 }
 
 /* P12: hand over the history file that stream_check_history() has already fetched. */
@@ -278,6 +321,7 @@ stream_startstreaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 	pgq_wal_repair_extend_truncated_segment(stream.tli, own.startpoint);
 	if (own.startpoint == options->startpoint)
 		own.startpoint = stream_skip_local_wal(own.startpoint);
+	stream_sync_history();
 	if (stream.tli == stream.term)
 		pgq_walcopy_discard();
 	stream.asking = true;
@@ -472,6 +516,7 @@ stream_exit(int code, Datum arg)
 		pgq_follow_stop_reason(stream.term) == NULL)
 		pgq_upstream_mark_failed(stream.source, "it does not send WAL");
 	stream_arrived();
+	stream_sync_history();
 	pgq_walcopy_discard();
 	pgq_backlog_hand_over(stream.tli);
 	pgq_follow_set_wal_receiver_process(0, NULL);
@@ -530,6 +575,8 @@ stream_skip_local_wal(XLogRecPtr start)
 	if (replayed <= start || replayed - start >= (uint64) wal_segment_size ||
 		!(resumes || pgq_walcopy_begin_timeline(&stream.history, tli, stream.tli, replayed)))
 		return start;
+	if (!resumes)
+		stream.history_unsynced = false;	/* the copy has synced the directory */
 
 	SpinLockAcquire(&WalRcv->mutex);
 	WalRcv->flushedUpto = Max(WalRcv->flushedUpto, replayed);

@@ -50,6 +50,7 @@
 #define RECORD_POLL_NS			10000	/* initial polling interval, doubled after each poll */
 #define SLOW_FLUSH_US			150	/* "auto" turns on if flushes take at least this long */
 #define FAST_FLUSH_US			100	/* "auto" turns off if flushes are faster than this */
+#define SLOW_STATE_WRITE_US		2000	/* see pgq_early_send_guess_flush_time() */
 #define FLUSH_SAMPLES			8	/* number of recent flush durations that "auto" considers */
 #define FLUSH_SAMPLES_TO_AGREE	7	/* how many samples must agree to turn it on or off */
 #define PROBE_INTERVAL_COMMITS	64	/* while "auto" is off, still send every Nth commit early */
@@ -94,6 +95,18 @@ pgq_early_send_define_guc(void)
 							 "\"auto\" enables this when WAL flushes are slow enough to benefit.",
 							 &early_wal, EARLY_AUTO, early_wal_options, PGC_SIGHUP, 0, NULL, NULL,
 							 NULL);
+}
+
+/*
+ * Turn "auto" on if a write of the state file was clearly slow, so that the first commits of a new
+ * leader need not wait for samples.  The samples turn it off again if the WAL is on a faster disk.
+ * Called by the quorum worker before a promotion.
+ */
+void
+pgq_early_send_guess_flush_time(int64 state_write_us)
+{
+	pg_atomic_write_u32(&pgq_shared->early_send.flush_is_slow,
+						state_write_us >= SLOW_STATE_WRITE_US);
 }
 
 /* ---- backend side ---- */

@@ -11,6 +11,7 @@
 
 extern void pgq_early_send_define_guc(void);
 
+extern void pgq_early_send_guess_flush_time(int64 state_write_us);
 extern void pgq_early_send_wake_walsenders_for_commit(void) pg_attribute_hot;
 
 extern void pgq_early_send_wrap_pq_comm_methods(QuorumNodeId member);

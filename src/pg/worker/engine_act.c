@@ -22,6 +22,7 @@
 #include "slotsync/slotsync.h"
 #include "stream/backlog_receiver.h"
 #include "stream/follow_leader.h"
+#include "walsender/early_send.h"
 #include "worker.h"
 
 #include "core/quorum_members.h"
@@ -71,6 +72,7 @@ pgq_engine_act(void *arg, const QuorumAction *action)
 			pgq_builtin_slotsync_terminate_worker();
 			pgq_slot_logger_launch_if_needed();
 			pgq_mark_new_slots_as_created_on_standby();
+			pgq_early_send_guess_flush_time(node->write_us);
 			if (pgq_backlog_delays_promotion())
 				break;			/* the state machine repeats the action */
 			if (promotion_failed_term != action->term && !pgq_promote(action->term, why))
