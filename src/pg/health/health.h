@@ -124,13 +124,21 @@ extern void pgq_collation_check_index(HeapTuple row);
 /* ---- inspection_scheduler.c ------------------------------------------------------- */
 
 #define PGQ_INSPECTION_PROBLEMS_MAX	8
+#define PGQ_INSPECTION_FUNCTIONS_MAX	3	/* QUORUM_DEGRADED_LIBRARIES counts no more */
+
+/* The libraries of extensions that a database needs, and that are not installed. */
+typedef struct PgqMissingLibraries
+{
+	uint64		hashes;			/* a bit for each name hash */
+	Oid			functions[PGQ_INSPECTION_FUNCTIONS_MAX];	/* one of each library, or InvalidOid */
+} PgqMissingLibraries;
 
 /* The first problem that an inspection found in one database. */
 typedef struct PgqDatabaseProblem
 {
 	Oid			database;		/* InvalidOid if all databases are affected */
 	bool		is_damage;		/* logins or tables fail, not just a dictionary or a function */
-	uint64		libraries;		/* missing libraries of extensions, a bit for each name hash */
+	PgqMissingLibraries libraries;
 	char		text[QUORUM_REASON_SIZE];	/* printable ASCII; empty if there is no problem */
 } PgqDatabaseProblem;
 
@@ -162,7 +170,10 @@ extern QuorumDegradation pgq_inspection_get_library_flags(void);
 
 extern void pgq_inspection_get_result(PgqInspectionResult *result);
 
-extern void pgq_inspection_store_db_verdict(bool is_damage, uint64 libraries, const char *problem);
+extern const PgqMissingLibraries *pgq_inspection_get_libraries_to_recheck(void);
+
+extern void pgq_inspection_store_db_verdict(bool is_damage, const PgqMissingLibraries *libraries,
+											const char *problem);
 
 extern void pgq_health_replace_unprintable(char *text);
 

@@ -34,6 +34,7 @@
 #include "commands/defrem.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
+#include "port/pg_bitutils.h"
 #include "storage/ipc.h"
 #include "storage/lmgr.h"
 #include "tcop/tcopprot.h"
@@ -56,20 +57,7 @@
 typedef const char *(*RowInspector) (HeapTuple row, TupleDesc descriptor);
 
 static bool is_database_worker = false;
-static uint64 missing_libraries = 0;	/* see PgqDatabaseProblem */
-
-/*
- * Return the text column of a catalog row, or NULL if it is null.  This file avoids heap_getattr(),
- * which in the headers of 15.20 calls a function that older minor versions do not have.
- */
-static char *
-get_text_column(HeapTuple row, TupleDesc descriptor, int column)
-{
-	bool		null;
-	Datum		value = fastgetattr(row, column, descriptor, &null);
-
-	return null ? NULL : TextDatumGetCString(value);
-}
+static PgqMissingLibraries missing_libraries;
 
 /* Return the path of the relation's first file, or NULL if it has none or has been dropped. */
 static char *
@@ -118,18 +106,46 @@ inspect_index(HeapTuple row, TupleDesc descriptor)
 	return NULL;
 }
 
+/* Return the library that the function in this row of pg_proc needs, if that is not installed. */
+static const char *
+find_missing_library(HeapTuple row)
+{
+	bool		null = true;
+	Datum		name = ((Form_pg_proc) GETSTRUCT(row))->prolang != ClanguageId ? (Datum) 0 :
+		SysCacheGetAttr(PROCOID, row, Anum_pg_proc_probin, &null);
+	const char *library = null ? NULL : TextDatumGetCString(name);
+
+	return library == NULL || pgq_library_exists(library, Dynamic_library_path) ? NULL : library;
+}
+
+/* Return true if libraries are listed, and their functions still exist and lack them. */
+static bool
+are_still_missing(const PgqMissingLibraries *libraries)
+{
+	for (int i = 0; i < PGQ_INSPECTION_FUNCTIONS_MAX && OidIsValid(libraries->functions[i]); i++)
+	{
+		HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(libraries->functions[i]));
+
+		if (row == NULL || find_missing_library(row) == NULL)
+			return false;
+	}
+	return libraries->hashes != 0;
+}
+
 /* RowInspector for pg_proc. */
 static const char *
 inspect_function(HeapTuple row, TupleDesc descriptor)
 {
 	Form_pg_proc function = (Form_pg_proc) GETSTRUCT(row);
-	const char *library = function->prolang == ClanguageId ?
-		get_text_column(row, descriptor, Anum_pg_proc_probin) : NULL;
+	const char *library = find_missing_library(row);
+	int			known = pg_popcount64(missing_libraries.hashes);
 
-	if (library == NULL || pgq_library_exists(library, Dynamic_library_path))
+	if (library == NULL)
 		return NULL;
 	if (OidIsValid(getExtensionOfObject(ProcedureRelationId, function->oid)))
-		missing_libraries |= UINT64CONST(1) << string_hash(library, MAXPGPATH) % 64;
+		missing_libraries.hashes |= UINT64CONST(1) << string_hash(library, MAXPGPATH) % 64;
+	if (known < PGQ_INSPECTION_FUNCTIONS_MAX && pg_popcount64(missing_libraries.hashes) > known)
+		missing_libraries.functions[known] = function->oid;
 	return psprintf("function \"%s\" needs library \"%s\"", NameStr(function->proname), library);
 }
 
@@ -164,6 +180,8 @@ inspect_dictionary(HeapTuple row, TupleDesc descriptor)
 {
 	Form_pg_ts_dict dictionary = (Form_pg_ts_dict) GETSTRUCT(row);
 	bool		null;
+
+	/* In the headers of 15.20, heap_getattr() calls a function that older minor versions lack. */
 	Datum		text = fastgetattr(row, Anum_pg_ts_dict_dictinitoption, descriptor, &null);
 	List	   *options = null ? NIL : deserialize_deflist(text);
 
@@ -256,6 +274,8 @@ connect_and_inspect(Oid database)
 	SetConfigOption("lock_timeout", LOCK_TIMEOUT_SETTING, PGC_SUSET, PGC_S_OVERRIDE);
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();
+	if (are_still_missing(pgq_inspection_get_libraries_to_recheck()))
+		return;
 	for (int i = 0; i < (int) lengthof(steps); i++)
 	{
 		const char *problem = inspect_catalog(steps[i].catalog, steps[i].inspect);
@@ -263,11 +283,11 @@ connect_and_inspect(Oid database)
 		if (problem != NULL)
 		{
 			pgq_inspection_store_db_verdict(steps[i].catalog == RelationRelationId,
-											missing_libraries, problem);
+											&missing_libraries, problem);
 			return;
 		}
 	}
-	pgq_inspection_store_db_verdict(false, 0, "");
+	pgq_inspection_store_db_verdict(false, &missing_libraries, "");
 }
 
 /*
@@ -282,7 +302,7 @@ pgq_inspection_store_error_as_verdict(const ErrorData *edata)
 		return false;
 	if (edata->elevel >= ERROR && edata->message != NULL && pgq_health_is_storage_error(edata))
 	{
-		pgq_inspection_store_db_verdict(true, 0, edata->message);
+		pgq_inspection_store_db_verdict(true, &(PgqMissingLibraries) {0}, edata->message);
 		return true;
 	}
 	return edata->elevel == WARNING;

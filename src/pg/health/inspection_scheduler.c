@@ -6,8 +6,9 @@
  * for each database, so an idle server runs none.  A single database is inspected when a session
  * has had a storage error in it (see session_errors.c), or when the health probe misses its
  * directory.  All databases are inspected after the start, for quorum.check(), and on a standby
- * whose leader reports damage (rule G9).  A database that is damaged, or lacks the library of an
- * extension, is inspected until it is repaired.
+ * whose leader reports damage (rule G9).  A database that is damaged is inspected until it is
+ * repaired.  If it only lacks libraries of extensions, just these are checked until one appears or
+ * is no longer needed.
  *
  * The quorum worker starts one coordinator at a time.  The coordinator reads the shared catalogs,
  * and starts a worker in each database in turn (see inspect_database_files.c).  Requests are atomic
@@ -58,6 +59,9 @@ typedef struct InspectionShared
 
 	/* Verdict of the worker that runs in a database; valid if verdict.database is that database. */
 	PgqDatabaseProblem verdict;
+
+	/* If these are still missing, that worker exits without a verdict.  Zeros to inspect anyway. */
+	PgqMissingLibraries recheck;
 } InspectionShared;
 
 /* A database that accepts connections. */
@@ -235,15 +239,25 @@ pgq_inspection_launch_coordinator_if_due(void)
 }
 
 /*
+ * Return the libraries that the worker in a database has to check first; see InspectionShared.
+ */
+const PgqMissingLibraries *
+pgq_inspection_get_libraries_to_recheck(void)
+{
+	return &shared->recheck;
+}
+
+/*
  * Pass the verdict on a database to the coordinator.  "problem" is empty if there is none.  Called
  * by the worker in that database, possibly before it is fully connected.
  */
 void
-pgq_inspection_store_db_verdict(bool is_damage, uint64 libraries, const char *problem)
+pgq_inspection_store_db_verdict(bool is_damage, const PgqMissingLibraries *libraries,
+								const char *problem)
 {
 	/* The coordinator reads the verdict only after this process has exited. */
 	shared->verdict.is_damage = is_damage;
-	shared->verdict.libraries = libraries;
+	shared->verdict.libraries = *libraries;
 	strlcpy(shared->verdict.text, problem, sizeof(shared->verdict.text));
 	shared->verdict.database = DatumGetObjectId(MyBgworkerEntry->bgw_main_arg);
 }
@@ -361,7 +375,8 @@ store_problem(PgqDatabaseProblem *problem)
 	for (int i = 0; i < kept && kept == PGQ_INSPECTION_PROBLEMS_MAX; i++)
 	{
 		if (!result.problems[i].is_damage &&
-			(problem->is_damage || (problem->libraries != 0 && result.problems[i].libraries == 0)))
+			(problem->is_damage ||
+			 (problem->libraries.hashes != 0 && result.problems[i].libraries.hashes == 0)))
 			result.problems[i] = result.problems[--kept];
 	}
 	if (problem->text[0] != '\0' && kept < PGQ_INSPECTION_PROBLEMS_MAX)
@@ -370,7 +385,7 @@ store_problem(PgqDatabaseProblem *problem)
 	for (int i = 0; i < kept; i++)
 	{
 		any_damage |= result.problems[i].is_damage;
-		libraries |= result.problems[i].libraries;
+		libraries |= result.problems[i].libraries.hashes;
 	}
 
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
@@ -522,10 +537,27 @@ collect_suspects(const List *databases)
 
 		if (OidIsValid(none.database) && find_database(databases, none.database) == NULL)
 			store_problem(&none);
-		else if (result.problems[i].is_damage || result.problems[i].libraries != 0)
+		else if (result.problems[i].is_damage)
 			oids = lappend_oid(oids, none.database);
 	}
 	return oids;
+}
+
+/* Inspect the database again if one of its missing libraries has appeared, or has no use left. */
+static void
+recheck_libraries(const Database *database)
+{
+	PgqInspectionResult result;
+
+	pgq_inspection_get_result(&result);
+	for (int i = 0; i < result.count; i++)
+	{
+		if (result.problems[i].database != database->oid ||
+			result.problems[i].libraries.hashes == 0)
+			continue;
+		shared->recheck = result.problems[i].libraries;
+		(void) inspect_database(database);
+	}
 }
 
 /*
@@ -561,7 +593,10 @@ pgq_inspection_main(Datum arg)
 	{
 		const Database *database = list_nth(databases, i);
 
-		if ((is_full || list_member_oid(suspects, database->oid)) && !inspect_database(database))
+		memset(&shared->recheck, 0, sizeof(shared->recheck));
+		if (!is_full && !list_member_oid(suspects, database->oid))
+			recheck_libraries(database);
+		else if (!inspect_database(database))
 		{
 			skipped++;
 			covers_evidence &= !pgq_damage_names_database(NameStr(database->name));
