@@ -558,6 +558,41 @@ finds_better_leader(void)
 	return host.node.leading.failing_since != 0;
 }
 
+/* No standby wins a trial vote in this test, as if the others needed the leader's vote. */
+static bool
+hands_over_without_trial(void)
+{
+	others[2].reports_libraries = true;
+	others[2].lacks = host.facts.lacks;
+	they_answer();
+	(void) test_facts(&host);
+	host.handover_cause = 0;
+	(void) leads_for(3);
+	return host.handover_cause == QUORUM_HANDOVER_HEALTH;
+}
+
+static void
+library_handover_without_successor(void)
+{
+	lead_without_library(0);
+	host.facts.restart_tested = true;
+	test_claim(hands_over_without_trial(), "E14: a leader without a library hands over although it is needed");
+	lead_without_library(0);
+	test_claim(!hands_over_without_trial(), "... but not if it may be unable to start again");
+	lead_without_library(0);
+	host.facts.restart_tested = true;
+	host.facts.refused_by[host.facts.refused_count++] = 3;
+	test_claim(!hands_over_without_trial(), "... or to follow the target");
+	lead_without_library(0);
+	host.facts.restart_tested = true;
+	host.facts.lacks |= QUORUM_DEGRADED_DAMAGE;
+	test_claim(!hands_over_without_trial(), "... or if it is also damaged");
+	lead_without_library(0);
+	host.facts.restart_tested = true;
+	others[3].unreached = 1 << 1;
+	test_claim(!hands_over_without_trial(), "... or if the target does not reach a running voter");
+}
+
 static void
 library_handover_is_optional(void)
 {
@@ -604,5 +639,6 @@ main(void)
 	replays_after_restart();
 	libraries_are_missing();
 	library_handover_is_optional();
+	library_handover_without_successor();
 	return test_done();
 }

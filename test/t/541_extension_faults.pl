@@ -34,12 +34,24 @@ $first->safe_psql(
 	'postgres',
 	qq{CREATE FUNCTION $_(oid) RETURNS void LANGUAGE c AS 'plpgsql', 'plpgsql_validator';
 	ALTER EXTENSION plpgsql ADD FUNCTION $_; UPDATE pg_proc SET probin = '$_' WHERE proname = '$_'}) for qw(nowhere extra);
+$first->safe_psql('template1', 'CREATE DATABASE idle');
+$first->safe_psql(
+	'idle', q{CREATE FUNCTION nowhere(oid) RETURNS void LANGUAGE c AS 'plpgsql', 'plpgsql_validator';
+	ALTER EXTENSION plpgsql ADD FUNCTION nowhere; UPDATE pg_proc SET probin = 'nowhere' WHERE proname = 'nowhere'});
 $first->safe_psql('postgres', "SELECT pg_create_logical_replication_slot('$_', 'pgoutput')")
   for qw(pg_squeeze_slot_5_1 polled);
 
 like(findings($first), qr/^warning.*needs library "nowhere"/m, 'a library that all members lack is a warning');
 unlike(findings($first), qr/^error|cannot serve|left slot/m, '... and no fault, nor is the slot of a running job');
 is($cluster->seen_within(8, sub { $cluster->leader != $first }), undef, '... the leader stays');
+
+# The database "idle" has no other transactions than those of the inspection.
+my $counters = q{SELECT xact_commit + xact_rollback, tup_returned FROM pg_stat_database WHERE datname = 'idle'};
+my ($transactions, $rows) = split /\|/, $cluster->on($first, $counters);
+is_eventually(sub { (split /\|/, $cluster->on($first, $counters))[0] >= $transactions + 4 }, 1, '... the library is tested again');
+cmp_ok((split /\|/, $cluster->on($first, $counters))[1] - $rows,
+	'<', $cluster->on($first, 'SELECT count(*) FROM pg_proc'), '... without a scan of the catalogs');
+$first->safe_psql('postgres', 'DROP DATABASE idle');
 ok($cluster->wait_for_health, '... and the cluster is healthy');
 is_eventually(\&successor, 'n2', '... with the same successor');
 
@@ -65,5 +77,12 @@ unlike(findings($third), qr/left slot/, '... its hint helps, and the slot of the
 $cluster->wait_for_followers;
 $cluster->kill_all($third);
 ok($cluster->wait_for_leader(not => $third), 'a member without the library is elected if there is no other');
+
+my $needed = $cluster->leader;
+my ($other) = grep { $_ != $needed } $first, $second;
+$cluster->wait_for_leader;
+install_on($other);
+is_eventually(sub { $cluster->leader && $cluster->leader->{quorum_name} }, $other->{quorum_name},
+	'... and hands over when the only other running member has it');
 
 done_testing();

@@ -24,6 +24,7 @@
 #include "http/http_reason_texts.h"
 #include "net/transport_peers.h"
 #include "wal/block_wal_writes.h"
+#include "maintenance/blocking_tasks_and_probes.h"
 #include "worker.h"
 
 /* How long the server log must be blocked before a leader, or a standby, reports it. */
@@ -213,8 +214,35 @@ has_confirmed_collation_mismatch(const QuorumView *view, const QuorumFacts *fact
 }
 
 /*
+ * Return true if this leader lacks libraries, and a probe has found since then that it could start
+ * again.  It may also preload such a library, and must then keep running (rule E14).
+ */
+static bool
+has_tested_restart(const QuorumView *view, const QuorumFacts *facts)
+{
+	static QuorumDegradation previous = 0;
+	static uint64 since = 0;
+	QuorumDegradation missing = view->gate_open ? facts->lacks & QUORUM_DEGRADED_LIBRARIES : 0;
+	bool		tested;
+
+	if (missing > previous)
+	{
+		since = pgq_now_mono();
+		pgq_maintenance_probe_soon();
+	}
+	previous = missing;
+	if (missing == 0)
+		return false;
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	tested = pgq_shared->probe_result.started_at >= since && !pgq_shared->probe_result.best_first &&
+		pgq_shared->probe_result.restart_blocker[0] == '\0';
+	LWLockRelease(pgq_shared->lock);
+	return tested;
+}
+
+/*
  * Schedule the tests that faults of this server, its sessions or other members call for, and set
- * facts->tested_for and facts->collation_unconfirmed.
+ * facts->tested_for, facts->restart_tested and facts->collation_unconfirmed.
  *
  * The leader probes itself while a standby has no sessions, because that standby restarts unless
  * the leader reports the same fault.
@@ -243,6 +271,7 @@ schedule_tests(QuorumFacts *facts)
 	if (!EnableHotStandby)
 		facts->lacks |= leader_faults & QUORUM_DEGRADED_LIBRARIES;
 	facts->tested_for = test_for_leader_faults(facts, leader_faults);
+	facts->restart_tested = has_tested_restart(view, facts);
 	facts->collation_unconfirmed = !has_confirmed_collation_mismatch(view, facts) ||
 		(pgq_damage_get_degraded_flags() & QUORUM_DEGRADED_COLLATION) == 0;
 	pgq_damage_request_inspection_if_needed(EnableHotStandby ||
