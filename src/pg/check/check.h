@@ -48,6 +48,10 @@ extern void pgq_check_subscription_workers_allowed(PgqReportFinding report);
 
 extern void pgq_check_replay(PgqReportFinding report, const QuorumView *view);
 
+/* ---- check_sync_time.c --------------------------------------------------------- */
+
+extern void pgq_check_sync_time(PgqReportFinding report, const QuorumView *view);
+
 /* ---- check_timeline_history_size.c ------------------------------------------------- */
 
 extern void pgq_check_history_file_size(PgqReportFinding report);

@@ -1,0 +1,57 @@
+/*
+ * check_sync_time.c
+ *	  Check of quorum.check() that the lease is long enough for this server's disk.
+ *
+ * Timeouts allow for slow writes (rule D3), but the lease does not, and the quorum worker sends no
+ * heartbeat while it waits for the disk.  Runs in the calling backend.
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+
+#include "base/guc.h"
+#include "check.h"
+#include "core/quorum_members.h"
+#include "wal/ack_floor.h"
+
+/*
+ * The lease must last for this many syncs.  The worker's longest wait comes when a member is added:
+ * 13 syncs for the member set and a replication slot.  The rest is for heartbeats.
+ */
+#define LEASE_SYNCS			16
+#define ADVISED_SYNCS		24
+
+#define SAMPLES				3	/* one slow sync, as during a checkpoint, is no finding */
+#define SAMPLE_LIMIT_US		UINT64CONST(4000000)
+
+/*
+ * On a voter with other voters, warn if a sync takes too long for quorum.lease_duration.
+ */
+void
+pgq_check_sync_time(PgqReportFinding report, const QuorumView *view)
+{
+	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
+	uint64		sync_us = SAMPLE_LIMIT_US;
+
+	if (self == NULL || self->member.kind != QUORUM_VOTER || view->outlook.voters < 2)
+		return;
+	for (int i = 0; i < SAMPLES; i++)
+	{
+		uint64		sample = pgq_ack_floor_time_one_sync(SAMPLE_LIMIT_US);
+
+		sync_us = Min(sync_us, sample);
+		if (sync_us * LEASE_SYNCS / 1000 <= (uint64) pgq_lease_duration)
+			return;
+		if (sync_us == SAMPLE_LIMIT_US)
+			break;
+	}
+
+	/* advice: slow-disk */
+	report("warning",
+		   "A leader does not renew its lease while it stores the member list or creates a replication slot. "
+		   "With this disk, it can lose its role when the members change, or soon after its election.",
+		   psprintf("Use faster storage, or lengthen the lease with \"pg_quorum settings -D %s quorum.lease_duration=%ds\".",
+					DataDir, (int) (sync_us * ADVISED_SYNCS / 1000000 + 1)),
+		   "an fsync takes at least %d ms, which is too slow for quorum.lease_duration = %d ms",
+		   (int) (sync_us / 1000), pgq_lease_duration);
+}
