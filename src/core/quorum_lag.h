@@ -38,6 +38,7 @@ typedef struct QuorumLagTracker
 	QuorumStall stall;			/* as currently reported */
 	QuorumTime	stall_agreed_at;	/* mono: when the estimate last agreed with that report */
 	QuorumTime	incomplete_at;	/* mono: when the gate was last closed, or a voter had no stream */
+	QuorumLsn	incomplete_end; /* the end of the leader's WAL at that time */
 	QuorumMemberProgress members[QUORUM_MAX_NODES];
 } QuorumLagTracker;
 

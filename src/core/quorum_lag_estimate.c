@@ -204,6 +204,7 @@ quorum_lag_estimate_track_stall(QuorumLagTracker *tracker, const QuorumNode *nod
 								QuorumView *view)
 {
 	bool		was_long = tracker->stall.member != QUORUM_NO_NODE;
+	bool		is_incomplete = !view->gate_open;
 	QuorumStall promotion;
 	QuorumStall stall;
 	QuorumTime	time_us;
@@ -211,12 +212,17 @@ quorum_lag_estimate_track_stall(QuorumLagTracker *tracker, const QuorumNode *nod
 	bool		is_long;
 
 	for (int i = 0; i < view->member_count; i++)
-		if (view->members[i].in_sync_rule && view->members[i].lag.cause == QUORUM_LAG_DISCONNECTED)
-			tracker->incomplete_at = node->now.mono;
+		is_incomplete |= view->members[i].in_sync_rule &&
+			view->members[i].lag.cause == QUORUM_LAG_DISCONNECTED;
+	if (is_incomplete)
+	{
+		tracker->incomplete_at = node->now.mono;
+		tracker->incomplete_end = view->wal_end;
+	}
 	if (!view->gate_open)
 	{
 		memset(&tracker->stall, 0, sizeof(tracker->stall));
-		tracker->stall_agreed_at = tracker->incomplete_at = node->now.mono;
+		tracker->stall_agreed_at = node->now.mono;
 		return;
 	}
 	promotion = estimate_promotion(node, view);
@@ -231,7 +237,8 @@ quorum_lag_estimate_track_stall(QuorumLagTracker *tracker, const QuorumNode *nod
 	grace_us = is_long && stall.is_guess ? LONG_STALL_US : GRACE_US;
 
 	/* What a standby lacks when its stream begins is no burst, and must not seem healthy first. */
-	if (is_long ? !stall.replays && node->now.mono - tracker->incomplete_at < GRACE_US :
+	if (is_long ? !stall.replays && node->now.mono - tracker->incomplete_at < GRACE_US &&
+		view->wal_end < tracker->incomplete_end + stall.bytes / 2 :
 		time_us <= QUORUM_SHORT_REPLAY_S * SECOND_US)
 		grace_us = 0;
 	if (is_long == was_long || node->now.mono - tracker->stall_agreed_at >= grace_us)

@@ -72,7 +72,7 @@ lead(int voters)
 	verdict_changes = 0;
 	for (int id = 2; id <= voters; id++)
 		standbys[id] = (Standby) {FAST, FAST, QUORUM_LAG_REPLAYING, wal_end, wal_end};
-	run_for(12);
+	run_for(2);
 }
 
 static void

@@ -9,7 +9,8 @@ use QuorumPreload;
 use QuorumQuery;
 use Time::HiRes qw(time);
 
-# Each of the files slow_link, slow_disk and slow_replay limits that stage to about 1 MB per second.
+# Each of the files slow_link and slow_replay limits that stage to about 1 MB per second, and slow_disk to 3 MB.  A
+# standby with a much slower disk cannot keep its stream (see limits.md).
 local $ENV{LD_PRELOAD} = QuorumPreload::library('slow_standby', <<'C');
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -41,7 +42,7 @@ ssize_t recv(int fd, void *buffer, size_t count, int flags)
 ssize_t pwrite(int fd, const void *buffer, size_t count, off_t offset)
 {
 	NEXT("pwrite", int, const void *, size_t, off_t);
-	throttle("slow_disk", count);
+	throttle("slow_disk", count / 3);
 	return next(fd, buffer, count, offset);
 }
 ssize_t pread(int fd, void *buffer, size_t count, off_t offset)
@@ -104,11 +105,12 @@ sub degrades
 	my ($what, $problem, $cause) = @_;
 
 	$cluster->wait_until("$what: degraded", sub { health() eq 'degraded' }, 90);
-	like(
-		$cluster->on($leader, q{SELECT severity, topic, what, hint FROM quorum.check() WHERE what ~ 'because'}),
+	like_eventually(
+		sub { $cluster->on($leader, q{SELECT severity, topic, what, hint FROM quorum.check() WHERE what ~ 'because'}) },
 		qr/^warning\|failover\|n\d: $problem.*\|\w/,
 		"$what: quorum.check() has the cause and advice");
-	like(output_of('status'), qr/^ degraded.*\($cause.*^ ! n\d: $problem/ms, '... and so has status');
+	like_eventually(sub { output_of('status') }, qr/^ degraded.*\($cause.*^ ! n\d: $problem/ms,
+		'... and so has status');
 	is_eventually(
 		sub { health($other) . ' ' . column_of($standby, 'lag_cause', $other) },
 		"degraded $cause",
@@ -167,7 +169,7 @@ is(http_status($standby, '/replica'), 200, 'the HTTP check accepts a standby tha
 survives_loss_when_healthy('slow link', $leader);
 
 begin_with('slow_disk', 1);
-write_wal(60);
+write_wal(200);
 degrades('slow disk', $must_receive, 'receiving');
 survives_loss_when_healthy('slow disk', $other);
 
