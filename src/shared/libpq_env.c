@@ -112,6 +112,19 @@ libpq_env_unset_permanently(void)
 }
 
 /*
+ * Unset PGPORT if it is a list.  libpq accepts one, but the server exits even if its configuration
+ * names a port.  Call this before executing a program that may run the server.
+ */
+void
+libpq_env_drop_port_list(void)
+{
+	const char *port = getenv("PGPORT");
+
+	if (port != NULL && strchr(port, ',') != NULL)
+		unsetenv("PGPORT");
+}
+
+/*
  * Unset HOME if this user may not enter that directory, as after "su" or "sudo -E" from root.  libpq
  * would fail every TLS connection while it looks for ~/.postgresql/postgresql.crt.  Without HOME it
  * uses the home directory in the password database.
