@@ -4,6 +4,7 @@
  *
  * Not here: what the subcommands do (cmd_*.c).
  */
+#include "bin/base/child_command_watchdog.h"
 #include "bin/base/cli_common.h"
 #include "bin/base/parallel_query.h"
 #include "shared/libpq_env.h"
@@ -149,6 +150,7 @@ main(int argc, char **argv)
 	int			code;
 
 	pg_logging_init(argv[0]);
+	note_variables_of_caller();
 	set_pglocale_pgservice(argv[0], PG_TEXTDOMAIN("pg_quorum"));
 
 	/* We parse the messages of libpq and the C library, and exchange numbers with servers. */

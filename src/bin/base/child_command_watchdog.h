@@ -25,6 +25,8 @@ typedef struct Watchdog
 	bool		has_terminal;	/* the command is the terminal's foreground process group */
 } Watchdog;
 
+extern void note_variables_of_caller(void);
+
 extern void exec_command_or_exit(char **command);
 
 extern void supervised_command_start(Watchdog *watchdog, char **command, WatchdogDeadline deadline);
