@@ -117,6 +117,8 @@ cmd_psql(int argc, char **argv)
 		common.dbname = argv[optind++];
 	if (optind < argc && common.username == NULL)
 		common.username = argv[optind++];
+	if (common.dbname == NULL && options_select_sandbox(&common))
+		common.dbname = getenv("PGDATABASE");	/* even if it lacks the extension */
 	conninfo = leader_conninfo(&common, &code);
 	if (conninfo == NULL)
 		return code;

@@ -17,6 +17,7 @@ typedef struct UriOptions
 	int			http_port;		/* of every member; 0 = none */
 	char	   *host;			/* leads to any member; NULL = each one is named */
 	int			port;			/* there; 0 = that of the leader */
+	bool		relay_only;		/* name only the relay of a sandbox, with that port */
 	const char *sslmode;		/* see choose_sslmode() */
 } UriOptions;
 
@@ -42,7 +43,7 @@ any_member(const Survey *survey, const UriOptions *wanted)
 {
 	static Member any;
 
-	any.name = any.host = wanted->host;
+	any.name = any.host = wanted->host != NULL ? wanted->host : SANDBOX_RELAY_HOST;
 	any.pg_port = wanted->port != 0 ? psprintf("%d", wanted->port) :
 		survey->leader != NULL ? survey->leader->pg_port : "5432";
 	return &any;
@@ -54,7 +55,7 @@ order(const Survey *survey, const UriOptions *wanted, const Member **list)
 {
 	int			n = 0;
 
-	if (wanted->host != NULL)
+	if (wanted->host != NULL || wanted->relay_only)
 	{
 		list[0] = any_member(survey, wanted);
 		return 1;
@@ -265,5 +266,10 @@ cmd_uri(int argc, char **argv)
 	}
 	if (address != NULL && !split_address(address, &wanted.host, &wanted.port))
 		return usage_error("uri");
+	if (options_select_sandbox(&common) && common.dbname == NULL && wanted.database == NULL)
+		wanted.database = getenv("PGDATABASE"); /* even if it lacks the extension */
+	if (options_select_sandbox(&common) && getenv(SANDBOX_RELAY_ONLY_VARIABLE) != NULL &&
+		address == NULL && !wanted.read_only && wanted.http_port == 0 && getenv("PGPORT") != NULL)
+		wanted.relay_only = port_option(getenv("PGPORT"), &wanted.port);
 	return print_it(&common, &wanted);
 }

@@ -9,10 +9,14 @@ use QuorumSandbox;
 
 # ---- invalid options --------------------------------------------------------------------------
 
-for my $case ([ '--drill=kill,flood', 'unknown fault "flood"' ], [ '--set=Port=1', 'cannot be changed in a sandbox' ])
+for my $case (
+	[ '--drill=kill,flood', 'unknown fault "flood"' ],
+	[ '--set=Port=1', 'cannot be changed in a sandbox' ],
+	[ '--set=recovery_min_apply_delay=2s', 'has no effect' ])
 {
 	like(join('|', command('sandbox', $case->[0], 'true')), qr/^4\|\|.*\Q$case->[1]/, "$case->[0] is rejected");
 }
+like(join('|', command(qw(drill --fault=lost-host))), qr/^4\|\|.*unknown fault/, 'only a sandbox can lose a host');
 like((command(qw(sandbox --set=fsync=off true)))[2], qr/cannot run with this value of "fsync"/, 'so is fsync=off');
 my $broken = QuorumSandbox->start('--set=shared_buffers=lots');
 is($broken->finish, 1, 'a server that cannot start fails the sandbox');
@@ -25,7 +29,9 @@ my $http = '127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port();
 my $sandbox = do
 {
 	local @ENV{qw(PGHOST PGDATA PGSERVICE PGUSER PGOPTIONS LC_ALL)} = ('/nonexistent') x 6;
-	QuorumSandbox->start('--set=work_mem=7MB', "--set=quorum.http_address=$http")->ready;
+	delete local @ENV{qw(PGLOCALEDIR PGSYSCONFDIR)};
+	QuorumSandbox->start('--set=work_mem=7MB', '--set=password_encryption=md5', "--set=quorum.http_address=$http")
+	  ->ready;
 };
 my ($directory, $url, $proxy_url) = @{ $sandbox->{env} }{qw(PG_QUORUM_SANDBOX DATABASE_URL DATABASE_PROXY_URL)};
 
@@ -37,6 +43,9 @@ sub wait_for_health
 
 is($sandbox->sql('SELECT count(*) FROM quorum.members WHERE electable'), 3, 'psql reaches a cluster of three');
 is($sandbox->{env}{PGDATA}, undef, 'no variable leads to another server');
+is(join('', grep { /^PG(?:LOCALE|SYSCONF)DIR$/ } keys %{ $sandbox->{env} }), '', "the command's own are not passed on");
+like($url, qr{^postgresql://[^@]+@[\d.]+:$sandbox->{env}{PGPORT}/sandbox$}, 'DATABASE_URL has one host and one port');
+is($sandbox->sql('SELECT pg_is_in_recovery()', 'target_session_attrs=standby'), 't', 'libpq can select a standby');
 is((stat $directory)[2] & oct 777, oct 700, 'the directory is private');
 like($sandbox->sql('SELECT 1', 'password=wrong'), qr/password authentication failed/, 'a login needs the password');
 
@@ -59,8 +68,8 @@ run_it('pg_ctl', '-D', "$directory/alpha", 'stop');
 my $server = IPC::Run::start([ 'postgres', '-D', "$directory/alpha" ], '<', '/dev/null', '>&', "$directory/alpha.log");
 wait_for_health('a stopped member can be started by hand');
 $sandbox->sql(
-	'GRANT EXECUTE ON FUNCTION quorum.drill TO quorum_replicator; GRANT CREATE ON DATABASE postgres TO quorum_replicator'
-);
+	'GRANT EXECUTE ON FUNCTION quorum.drill TO quorum_replicator; GRANT CREATE ON DATABASE postgres TO quorum_replicator',
+	'postgres');
 $sandbox->run('pg_quorum', 'switchover', '--to=alpha');
 wait_for_health('... and can lead');
 is($sandbox->sql('CREATE TABLE u (); TABLE t; SHOW quorum.node_name', $proxy_url),
@@ -92,7 +101,7 @@ is($rc, 7, 'the exit code is that of the command');
 is($out, '[$HOME *][][--keep]', 'its arguments are unchanged, and it has stdout to itself');
 like(
 	$err,
-	qr/^  at \S+ s, switchover of \w+: \w+ took over.*\n  at \S+ s, kill of \w+: \w+ took over.*, healthy after/m,
+	qr/^  at \S+ s, switchover of \w+: \w+ took over.*\n  at \S+ s, kill of \w+: \w+ took over.*, healthy after.*; \d+ connections? ended$/m,
 	'the faults are listed with their times');
 
 like((run_it('pg_quorum_witness', '--version'))[1], qr/^pg_quorum_witness \d/, 'the witness prints its version');

@@ -492,6 +492,31 @@ spec_use_pgdata_env(ConnSpec *spec, const char *directory)
 		(void) connspec_advance_to_next_database(spec);
 }
 
+/* Return true if the options leave the choice of server to the variables of a sandbox. */
+bool
+options_select_sandbox(const CommonOptions *common)
+{
+	static const char prefix[] = SANDBOX_RELAY_HOST "," SANDBOX_FIRST_HOST ",";
+	const char *hosts = getenv("PGHOST");
+
+	return getenv(SANDBOX_VARIABLE) != NULL && hosts != NULL &&
+		strncmp(hosts, prefix, strlen(prefix)) == 0 &&
+		common->host == NULL && common->directory == NULL && common->token == NULL &&
+		(common->dbname == NULL || !is_connection_string(common->dbname));
+}
+
+/*
+ * Skip the sandbox's relay, which is a different member after each failover, and does not respond
+ * without a leader.  The application may have dropped its database, or the extension in it.
+ */
+static void
+spec_use_sandbox(ConnSpec *spec, const CommonOptions *common)
+{
+	connspec_set_option(spec, "host", strchr(connspec_get_option(spec, "host"), ',') + 1);
+	if (common->dbname == NULL)
+		spec->databases = pg_strdup(SANDBOX_CLUSTER_DATABASE);
+}
+
 /* Return the number of items in a comma-separated list.  NULL or an empty string counts as one. */
 static int
 count_list_items(const char *list)
@@ -607,6 +632,8 @@ connspec_create_from_options(const CommonOptions *common, Endpoints *endpoints)
 		spec->source = FROM_DIRECTORY;
 		spec_use_data_directory(spec, common);
 	}
+	else if (options_select_sandbox(common))
+		spec_use_sandbox(spec, common);
 	else if (common->directory == NULL)
 		spec_use_pgdata_env(spec, options_get_data_directory(common));
 	if (is_conninfo)

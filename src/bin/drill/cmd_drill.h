@@ -20,13 +20,17 @@ typedef enum DrillFault
 {
 	DRILL_SWITCHOVER,
 	DRILL_KILL,
-	DRILL_FREEZE
+	DRILL_FREEZE,
+	DRILL_LOST_REPLY,
+	DRILL_LOST_HOST
 } DrillFault;
 
-#define DRILL_FAULTS	3
+/* quorum.drill() causes the first faults.  The others need the relay of a sandbox. */
+#define DRILL_FAULTS			3
+#define DRILL_SANDBOX_FAULTS	5
 
 /* Names of the faults, as accepted by --fault and by quorum.drill(). */
-extern const char *const drill_fault_names[DRILL_FAULTS];
+extern const char *const drill_fault_names[DRILL_SANDBOX_FAULTS];
 
 #define DRILL_LIST_MAX	32
 
@@ -34,6 +38,7 @@ typedef struct DrillFaults
 {
 	DrillFault	list[DRILL_LIST_MAX];
 	int			count;
+	bool		in_sandbox;
 } DrillFaults;
 
 /* What a passed drill does not prove. */

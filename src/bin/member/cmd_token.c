@@ -224,6 +224,8 @@ cmd_token(int argc, char **argv)
 	common.directory = NULL;	/* connect as the invoking user, not as the replication role */
 	if (directory != NULL && common.host == NULL && common.dbname == NULL)
 		(void) server_address(directory, &common.host, &common.port);
+	if (common.dbname == NULL && options_select_sandbox(&(CommonOptions) {0}))
+		common.dbname = SANDBOX_CLUSTER_DATABASE;	/* the token's role has privileges only there */
 	spec = connspec_create_from_options(&common, &endpoints);
 	endpoints_connect_and_query_all(&endpoints, spec, "SELECT 1");
 	if (endpoints.list[0].error != NULL)

@@ -2,41 +2,44 @@
  * cmd_sandbox.c
  *	  "pg_quorum sandbox": run a command against a temporary cluster.
  *
- * This file chooses the user, the directory, the ports and the environment.  sandbox_processes.c
- * describes the processes that do the work.
+ * This file chooses the user, the directory and the addresses.  sandbox_processes.c describes the
+ * processes that do the work.
  */
 #include "sandbox.h"
 
-#include <arpa/inet.h>
 #include <sys/mman.h>
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "bin/cluster/client_config_formats.h"
-#include "shared/libpq_env.h"
-
 #define DIRECTORY_TEMPLATE	"/pg_quorum-XXXXXX"
+#define SOCKET_SUFFIX		".socket"
 #define TMPDIR_LENGTH_MAX \
-	(sizeof(((struct sockaddr_un *) NULL)->sun_path) - sizeof(DIRECTORY_TEMPLATE "/.s.PGSQL.65535"))
+	(sizeof(((struct sockaddr_un *) NULL)->sun_path) - \
+	 sizeof(DIRECTORY_TEMPLATE "/gamma" SOCKET_SUFFIX "/.s.PGSQL.65535"))
 
 static const char help[] =
 "pg_quorum sandbox: run a command, or your shell, against a temporary cluster.\n\n"
 "Usage:\n  pg_quorum sandbox [OPTION]... [-- COMMAND [ARGUMENT]...]\n\n"
-"      --drill=FAULT[,…]  repeat these faults until COMMAND ends: switchover, kill, freeze\n"
+"      --drill=FAULT[,…]  repeat these faults until COMMAND ends: switchover, kill, freeze,\n"
+"                         lost-reply, lost-host\n"
 "      --set=NAME=VALUE   setting for the servers; may be repeated\n"
 "      --witness          make the third member a witness\n"
 "      --keep             keep the data and logs of the stopped servers\n\n"
-"COMMAND gets libpq's variables, DATABASE_URL, DATABASE_PROXY_URL (one host) and\n"
-"PG_QUORUM_SANDBOX (the directory, in TMPDIR). Its background processes end with it.\n\n"
+"COMMAND gets DATABASE_URL (one host, which leads to the leader), libpq's variables,\n"
+"DATABASE_PROXY_URL and PG_QUORUM_SANDBOX (the directory, in TMPDIR). Its background\n"
+"processes end with it.\n\n"
 "The exit code is that of COMMAND, or 1 if the cluster or the drill failed.\n";
 
-/* Reject settings that would lead outside the sandbox, and keep our library preloaded. */
+/* Reject settings that lead outside the sandbox or have no effect.  Keep our library preloaded. */
 static bool
 option_add_sandbox_setting(const Option *option, char *value)
 {
 	static const char *const reserved[] = {"port", "listen_addresses", "unix_socket_directories",
 		"data_directory", "config_file", "hba_file", "ident_file", "external_pid_file",
 	"primary_conninfo", "quorum.node_name", "quorum.address", "quorum.listen_all"};
+	static const char *const ignored[] = {"recovery_min_apply_delay", "restore_command",
+		"recovery_target_timeline", "primary_slot_name", "wal_receiver_create_temp_slot",
+	"promote_trigger_file", "idle_replication_slot_timeout"};
 	Settings   *settings = option->target;
 	const char *libraries;
 
@@ -46,6 +49,11 @@ option_add_sandbox_setting(const Option *option, char *value)
 			return refuse("setting \"%s\" cannot be changed in a sandbox",
 						  "To choose names, addresses and files, use \"pg_quorum init\" and \"pg_quorum join\".",
 						  reserved[i]);
+	for (size_t i = 0; i < lengthof(ignored); i++)
+		if (settings_get(settings, ignored[i]) != NULL)
+			return refuse("setting \"%s\" has no effect on the members of a cluster",
+						  i == 0 ? "To get stale reads, call pg_wal_replay_pause() on a standby." :
+						  "Omit that setting.", ignored[i]);
 	libraries = settings_get(settings, "shared_preload_libraries");
 	if (libraries != NULL && !library_list_has_pg_quorum(libraries))
 		settings_add(settings, "shared_preload_libraries",
@@ -109,60 +117,37 @@ create_directory(Sandbox *sandbox)
 	return false;
 }
 
-/*
- * Return a free port, or exit.  The socket stays bound but never listens.  A member can therefore
- * use the port, but the kernel assigns it to no other program, not even while that member is down.
- */
+/* Return a socket that is bound to *port, or exit.  If *port is 0, it is set to a free port. */
 static int
-reserve_port(void)
+bind_socket(const char *host, int *port)
 {
-	struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+	struct sockaddr_in address = sandbox_address(host, *port);
 	socklen_t	size = sizeof(address);
-	int			fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	int			fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	int			on = 1;
 
 	if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) != 0 ||
 		bind(fd, (struct sockaddr *) &address, size) != 0 ||
 		getsockname(fd, (struct sockaddr *) &address, &size) != 0)
-		pg_fatal("could not reserve a port on %s: %m", SANDBOX_HOST);
-	return ntohs(address.sin_port);
+		pg_fatal("could not reserve a port on %s: %m", host);
+	*port = ntohs(address.sin_port);
+	return fd;
 }
 
-/* Replace every variable that could lead a client to another server. */
+/*
+ * Choose the ports, and open that of the relay, or exit.  For each port, a socket stays bound to
+ * all addresses, but never listens.  A member can therefore use the port, but the kernel assigns it
+ * to no other program, not even while that member is down.
+ */
 static void
-set_client_environment(const Sandbox *sandbox)
+reserve_ports(Sandbox *sandbox)
 {
-	static const char *const foreign[] = {"PGDATA", "PGCLUSTER", "PG_QUORUM_TOKEN"};
-	PQExpBuffer url = createPQExpBuffer();
-	const char *hosts = "";
-	const char *ports = "";
-	char	   *bindir = pg_strdup(program_path);
-
-	libpq_env_unset_permanently();
-	for (size_t i = 0; i < lengthof(foreign); i++)
-		unsetenv(foreign[i]);
-	append_percent_encoded(url, sandbox->user);
-	appendPQExpBuffer(url, ":%s", sandbox->password);
-	for (int i = 0; i < SANDBOX_MEMBERS && sandbox->members[i].pg_port != 0; i++)
-	{
-		hosts = psprintf("%s," SANDBOX_HOST, hosts);
-		ports = psprintf("%s,%d", ports, sandbox->members[i].pg_port);
-		appendPQExpBuffer(url, "%c" SANDBOX_HOST ":%d", i == 0 ? '@' : ',', sandbox->members[i].pg_port);
-	}
-	setenv("PGHOST", hosts + 1, 1);
-	setenv("PGPORT", ports + 1, 1);
-	setenv("PGDATABASE", SANDBOX_DATABASE, 1);
-	setenv("PGUSER", sandbox->user, 1);
-	setenv("PGPASSWORD", sandbox->password, 1);
-	setenv("PGPASSFILE", psprintf("%s/pgpass", sandbox->directory), 1); /* for pgjdbc */
-	setenv("PGTARGETSESSIONATTRS", "primary", 1);
-	setenv("PGCONNECT_TIMEOUT", "3", 1);
-	setenv("DATABASE_URL", psprintf("postgresql://%s/" SANDBOX_DATABASE "?target_session_attrs=read-write", url->data), 1);
-	setenv("DATABASE_PROXY_URL", psprintf("postgresql://" SANDBOX_PROXY_USER ":%s@" SANDBOX_HOST ":%d/" SANDBOX_DATABASE,
-										  sandbox->password, sandbox->members[1].pg_port), 1);
-	setenv("PG_QUORUM_SANDBOX", sandbox->directory, 1);
-	get_parent_directory(bindir);
-	setenv("PATH", psprintf("%s:%s", bindir, getenv("PATH") != NULL ? getenv("PATH") : "/usr/bin:/bin"), 1);
+	for (int i = 0; i < SANDBOX_MEMBERS; i++)
+		(void) bind_socket("0.0.0.0", &sandbox->members[i].quorum_port);
+	(void) bind_socket("0.0.0.0", &sandbox->port);
+	sandbox->relay_socket = bind_socket(SANDBOX_RELAY_HOST, &sandbox->port);
+	if (listen(sandbox->relay_socket, SOMAXCONN) != 0)
+		pg_fatal("could not listen on %s: %m", SANDBOX_RELAY_HOST);
 }
 
 /*
@@ -171,7 +156,11 @@ set_client_environment(const Sandbox *sandbox)
 int
 cmd_sandbox(int argc, char **argv)
 {
-	static Sandbox sandbox = {.members = {{.name = "alpha"}, {.name = "beta"}, {.name = "gamma"}}};
+	static Sandbox sandbox = {
+		.members = {{.name = "alpha", .host = SANDBOX_FIRST_HOST},
+		{.name = "beta", .host = "127.0.0.3"}, {.name = "gamma", .host = "127.0.0.4"}},
+		.faults.in_sandbox = true
+	};
 	const Option options[] = {
 		{"drill", 0, required_argument | OPTION_ONLY_ONCE, drill_option_set_faults, &sandbox.faults},
 		REPEATABLE("set", 0, option_add_sandbox_setting, &sandbox.settings),
@@ -181,6 +170,7 @@ cmd_sandbox(int argc, char **argv)
 	};
 
 	settings_add(&sandbox.settings, "quorum.allow_drills", "on");
+	settings_add(&sandbox.settings, "max_connections", "250");	/* for parallel test runners */
 
 	/* A killed server would leave files in /dev/shm, which is also very small in a container. */
 	settings_add(&sandbox.settings, "dynamic_shared_memory_type", "mmap");
@@ -191,17 +181,17 @@ cmd_sandbox(int argc, char **argv)
 							MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	if (sandbox.progress == MAP_FAILED)
 		pg_fatal("out of memory");
-	for (int i = 0; i < SANDBOX_MEMBERS; i++)
-	{
-		sandbox.members[i].quorum_port = reserve_port();
-		if (!sandbox.witness || i < SANDBOX_MEMBERS - 1)
-			sandbox.members[i].pg_port = reserve_port();
-	}
+	sandbox.server_count = sandbox.witness ? SANDBOX_MEMBERS - 1 : SANDBOX_MEMBERS;
+	reserve_ports(&sandbox);
 	if (!choose_users(&sandbox) || !create_directory(&sandbox))
 		return EXIT_DEGRADED;
 	for (int i = 0; i < SANDBOX_MEMBERS; i++)
 		sandbox.members[i].directory = psprintf("%s/%s", sandbox.directory, sandbox.members[i].name);
-	settings_add(&sandbox.settings, "unix_socket_directories", sandbox.directory);
-	set_client_environment(&sandbox);
+
+	/* The name of a Unix socket contains only the port, so each server needs its own directory. */
+	for (int i = 0; i < sandbox.server_count; i++)
+		sandbox.members[i].socket_directory = i == 0 ? sandbox.directory :
+			psprintf("%s" SOCKET_SUFFIX, sandbox.members[i].directory);
+	sandbox_environment_set(&sandbox);
 	return sandbox_run(&sandbox);
 }

@@ -1,9 +1,9 @@
 /*
  * sandbox_drill.c
- *	  Release the command of a sandbox once the cluster is healthy, and cause the faults of --drill.
+ *	  Release the command of a sandbox once its database is ready, and cause the faults of --drill.
  *
- * Unlike "pg_quorum drill", this process writes nothing to the database.  The user's command is
- * the client, and the times come from quorum.history.
+ * Unlike "pg_quorum drill", this process writes no rows.  The user's command is the client, and
+ * the times come from quorum.history.
  */
 #include "sandbox.h"
 
@@ -17,12 +17,27 @@ typedef struct FaultList
 {
 	PQExpBuffer text;
 	int			count;
+	int			skipped;		/* rounds of lost-reply without a write */
+	int			connections;	/* of the command, that the faults have ended */
 } FaultList;
 
 /* Microseconds from the fault in term $1 until the next leader accepted writes. */
 static const char pause_sql[] =
 "SELECT (extract(epoch FROM min(at) FILTER (WHERE event = 'gate_open' AND term > $1)"
 " - max(at) FILTER (WHERE event = 'drill' AND term = $1)) * 1000000)::pg_catalog.int8 FROM quorum.history";
+
+/* The number of the command's connections.  Those of the sandbox and the members do not count. */
+static const char connections_sql[] =
+"SELECT count(*) FROM pg_stat_activity WHERE backend_type IN ('client backend', 'walsender')"
+" AND usename <> '" REPLICATION_ROLE "'"
+" AND (application_name !~ '^pg_quorum( |$)' OR datname = '" SANDBOX_DATABASE "')";
+
+/* Return the fault that the leader suffers. */
+static DrillFault
+server_fault(DrillFault fault)
+{
+	return fault < DRILL_FAULTS ? fault : DRILL_KILL;
+}
 
 /* Return true if the cluster is healthy in a term after "after", and every standby streams. */
 static bool
@@ -51,7 +66,8 @@ await_health(const char *what, int64 after, PGconn *fault_conn)
 			survey_free(survey);
 		if (fault_conn != NULL && drill_fault_was_rejected(fault_conn))
 			after = 0;
-		survey = survey_collect(&(CommonOptions) {.no_prompt = true});
+		survey = survey_collect(&(CommonOptions) {.dbname = SANDBOX_CLUSTER_DATABASE,
+												  .no_prompt = true});
 		if (is_healthy(survey, after))
 			return survey;
 	}
@@ -66,19 +82,72 @@ await_health(const char *what, int64 after, PGconn *fault_conn)
 	return NULL;
 }
 
+/* Return true if no further fault is to be caused. */
+static bool
+drill_is_over(const volatile SandboxProgress *progress)
+{
+	return progress->command_ended || progress->command_hangs || interrupted();
+}
+
+/*
+ * If the fault needs that, have the relay cut its connections.  Returns false if the drill is over
+ * first, or after a warning if no write arrives for lost-reply.
+ */
+static bool
+request_cut(volatile SandboxProgress *progress, DrillFault fault, FaultList *list)
+{
+	Retry		retry = retry_for(SANDBOX_WAIT_SECONDS * 1000, SANDBOX_POLL_MS);
+
+	if (fault == server_fault(fault))
+		return true;
+	progress->cut_request = fault == DRILL_LOST_HOST ? SANDBOX_CUT_SILENTLY : SANDBOX_CUT_AT_COMMIT;
+	while (retry_next(&retry) && !drill_is_over(progress))
+		if (progress->is_cut)
+			return true;
+	progress->cut_request = SANDBOX_CUT_NONE;
+	if (drill_is_over(progress))
+		return false;
+	pg_log_warning("skipping the fault \"%s\", because no write has committed for %d s",
+				   drill_fault_names[fault], SANDBOX_WAIT_SECONDS);
+	list->skipped++;
+	return false;
+}
+
+/* Wait until the leader has died, and let the relay continue.  Returns false if it refuses to. */
+static bool
+finish_cut(volatile SandboxProgress *progress, PGconn *conn)
+{
+	Retry		retry = retry_for(SANDBOX_WAIT_SECONDS * 1000, SANDBOX_POLL_MS);
+
+	while (retry_next(&retry) && !drill_fault_was_rejected(conn) && PQstatus(conn) == CONNECTION_OK)
+		continue;
+	progress->cut_request = SANDBOX_CUT_NONE;
+	return PQstatus(conn) != CONNECTION_OK;
+}
+
 /*
  * Cause a fault and wait for the recovery.  Unless the leader rejects the fault, append a line to
  * the list.  Returns false if the cluster does not recover.
  */
 static bool
-cause_fault(const Survey *before, DrillFault fault, int64 started_at, FaultList *list)
+cause_fault(volatile SandboxProgress *progress, const Survey *before, DrillFault fault,
+			int64 started_at, FaultList *list)
 {
 	PGconn	   *conn = before->leader->endpoint->conn;
-	int64		fault_at = drill_now_us();
+	bool		cuts = fault != server_fault(fault);
+	const char *counted;
+	int			connections;
+	int64		fault_at;
 	Survey	   *after;
 
-	if (!drill_send_fault(conn, fault))
+	/* The leader does not list a connection that is still logging in. */
+	counted = query_value(conn, connections_sql, 0, NULL, DRILL_QUERY_TIMEOUT_MS);
+	connections = Max(counted != NULL ? atoi(counted) : 0, cuts ? progress->cut_count : 0);
+	fault_at = drill_now_us();
+	if (!drill_send_fault(conn, server_fault(fault)))
 		return false;
+	if (cuts && !finish_cut(progress, conn))
+		return true;
 	after = await_health("recover", atoll(before->term), conn);
 	if (after != NULL && strcmp(after->term, before->term) == 0)
 	{
@@ -86,6 +155,7 @@ cause_fault(const Survey *before, DrillFault fault, int64 started_at, FaultList 
 		return true;
 	}
 	list->count++;
+	list->connections += connections;
 	appendPQExpBuffer(list->text, "  at %s, %s of %s", drill_format_duration(fault_at - started_at),
 					  drill_fault_names[fault], before->leader->name);
 	if (after != NULL)
@@ -99,7 +169,7 @@ cause_fault(const Survey *before, DrillFault fault, int64 started_at, FaultList 
 		appendPQExpBuffer(list->text, ", healthy after %s", drill_format_duration(drill_now_us() - fault_at));
 		survey_free(after);
 	}
-	appendPQExpBufferChar(list->text, '\n');
+	appendPQExpBuffer(list->text, "; %d connection%s ended\n", connections, connections == 1 ? "" : "s");
 	return after != NULL;
 }
 
@@ -109,38 +179,97 @@ note_termination(int number)
 	CancelRequested = true;
 }
 
+/* Give the command time to work.  Time in which it waits for a lost host does not count. */
+static void
+let_command_work(const volatile SandboxProgress *progress)
+{
+	Retry		calm = retry_for(CALM_MS, SANDBOX_POLL_MS);
+
+	while (retry_next(&calm) && !drill_is_over(progress))
+		if (progress->command_waits)
+			calm.deadline = monotonic_ms() + CALM_MS;
+}
+
+/* Report what the drill has not tested.  Returns false after logging an error if it has failed. */
+static bool
+judge_drill(const Sandbox *sandbox, const FaultList *list)
+{
+	const DrillFaults *faults = &sandbox->faults;
+	int			rounds = list->count + list->skipped;
+
+	if (sandbox->progress->command_hangs)
+		return refuse("the command hangs: it has waited for a lost host for %d s",
+					  "Give the application a query timeout, or the TCP timeouts that \"pg_quorum uri --format=libpq\" prints.",
+					  SANDBOX_HANG_SECONDS);
+	if (list->count == 0)
+		return refuse("no fault took place while the command ran",
+					  psprintf("Let the command run longer. The first fault is due after %d s%s.", CALM_MS / 1000,
+							   faults->list[0] == DRILL_LOST_REPLY ? ", at the next write through DATABASE_URL" : ""));
+	if (rounds < faults->count)
+		pg_log_warning("the command ended before the fault \"%s\"", drill_fault_names[faults->list[rounds]]);
+	if (list->connections == 0)
+	{
+		pg_log_warning("no fault has ended a connection of the command");
+		pg_log_warning_hint("Check that the command connects with DATABASE_URL, and stays connected.");
+	}
+	return true;
+}
+
 /* Cause the faults in turn until the command ends, and list them.  Returns true on success. */
 static bool
 repeat_faults(const Sandbox *sandbox)
 {
 	const DrillFaults *faults = &sandbox->faults;
-	FaultList	list = {createPQExpBuffer(), 0};
+	volatile SandboxProgress *progress = sandbox->progress;
+	FaultList	list = {.text = createPQExpBuffer()};
 	int64		started_at = drill_now_us();
 	bool		healthy = true;
 
 	(void) signal(SIGTERM, note_termination);
-	while (healthy && !sandbox->progress->command_ended)
+	while (healthy && !drill_is_over(progress))
 	{
-		DrillFault	fault = faults->list[list.count % faults->count];
-		Retry		calm = retry_for(CALM_MS, SANDBOX_POLL_MS);
+		DrillFault	fault = faults->list[(list.count + list.skipped) % faults->count];
 		Survey	   *survey;
 
-		while (retry_next(&calm) && !sandbox->progress->command_ended)
+		let_command_work(progress);
+		if (!drill_is_over(progress) && !request_cut(progress, fault, &list))
 			continue;
 		survey = await_health("recover", 0, NULL);
 		healthy = survey != NULL &&
-			(sandbox->progress->command_ended || cause_fault(survey, fault, started_at, &list));
+			(drill_is_over(progress) || cause_fault(progress, survey, fault, started_at, &list));
 		if (survey != NULL)
 			survey_free(survey);
 	}
+	progress->cut_request = SANDBOX_CUT_NONE;
 	if (list.count > 0)
 		pg_log_info("faults since the start of the command:\n%s", list.text->data);
-	if (healthy && list.count == 0)
-		return refuse("no fault took place while the command ran",
-					  psprintf("Let the command run longer. The first fault is due after %d s.", CALM_MS / 1000));
-	if (healthy && list.count < faults->count)
-		pg_log_warning("the command ended before the fault \"%s\"", drill_fault_names[faults->list[list.count]]);
-	return healthy;
+	return healthy && !interrupted() && judge_drill(sandbox, &list);
+}
+
+/*
+ * Flush the leader's WAL with a commit, and wait until the standbys have replayed it.  They then
+ * have the command's database, and show no lag.  Returns false after logging an error.
+ */
+static bool
+await_replay(const Survey *survey)
+{
+	Retry		retry = retry_for(SANDBOX_WAIT_SECONDS * 1000, SANDBOX_POLL_MS);
+	const char *lsn = sql_get_value(survey->leader->endpoint->conn,
+									"SELECT pg_logical_emit_message(true, 'pg_quorum', '')");
+
+	for (int i = 0; lsn != NULL && i < survey->count; i++)
+	{
+		const Member *member = &survey->members[i];
+
+		while (member != survey->leader && member->endpoint != NULL &&
+			   !is_true(query_value_if_possible(member->endpoint,
+												psprintf("SELECT pg_last_wal_replay_lsn() >= '%s'", lsn),
+												DRILL_QUERY_TIMEOUT_MS)))
+			if (PQstatus(member->endpoint->conn) != CONNECTION_OK || !retry_next(&retry))
+				return refuse("member \"%s\" has not replayed the creation of the database", NULL,
+							  member->name);
+	}
+	return lsn != NULL;
 }
 
 /*
@@ -150,14 +279,20 @@ repeat_faults(const Sandbox *sandbox)
 bool
 sandbox_drill_run(const Sandbox *sandbox)
 {
+	DrillFault	faults[DRILL_LIST_MAX];
 	Survey	   *survey;
 
-	for (int i = 0; i < SANDBOX_MEMBERS; i++)
-		sandbox_wait_for(&sandbox->progress->joined[i]);
+	for (int i = 0; i < sandbox->faults.count; i++)
+		faults[i] = server_fault(sandbox->faults.list[i]);
+	sandbox_wait_for(&sandbox->progress->joined[1]);
+	if (!sandbox_member_create_database(sandbox))
+		return false;
+	connect_close_all();
+	sandbox_wait_for(&sandbox->progress->joined[2]);
 	survey = await_health("become healthy", 0, NULL);
-	if (survey == NULL ||
+	if (survey == NULL || !await_replay(survey) ||
 		(sandbox->faults.count > 0 &&
-		 !drill_check_prerequisites(survey, sandbox->faults.list, sandbox->faults.count)))
+		 !drill_check_prerequisites(survey, faults, sandbox->faults.count)))
 		return false;
 	survey_free(survey);
 	sandbox->progress->ready = true;

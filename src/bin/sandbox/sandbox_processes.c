@@ -5,14 +5,15 @@
  *	  original process			only receives signals and waits
  *		keeper					adopts all orphans, and cleans up
  *		  command				stays in the caller's process group, for the terminal's sake
+ *		  relay process			sandbox_relay.c
  *		  drill process			sandbox_drill.c
  *		  three supervisors		sandbox_member.c; each is the parent of a server
  *
  * The keeper has its own session, so it still cleans up after a SIGKILL of the original process or
  * its group.  If the keeper is killed too, the kernel signals each process when its parent dies.
  *
- * If root runs the sandbox, the command and the keeper remain root.  The keeper accesses the
- * servers' files only with their owner's privileges.
+ * If root runs the sandbox, the command and the keeper remain root.  The keeper reads the servers'
+ * files only with their owner's privileges, and follows no symbolic link when it removes them.
  */
 #include "sandbox.h"
 
@@ -23,7 +24,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "bin/base/child_command_watchdog.h"
 #include "shared/directory_scan.h"
 
 #define GRACE_MS	5000		/* time for a process to exit after a signal */
@@ -34,20 +34,12 @@ typedef struct Keeper
 	pid_t		parent;
 	pid_t		command;
 	pid_t		drill;
+	pid_t		relay;
 	pid_t		supervisors[SANDBOX_MEMBERS];
 	int			messages[2];	/* pipe for the supervisors' stderr */
 	int			command_code;
 	bool		failed;			/* the cluster or the drill */
 } Keeper;
-
-static const char things_to_try[] =
-"A cluster of three is running. It stops when you leave this shell. Try:\n\n"
-"  pg_quorum status\n"
-"  psql -c 'SELECT name, role, lag_bytes FROM quorum.members'\n"
-"  psql -c \"SELECT quorum.drill('kill')\"\n"
-"  pg_quorum history\n"
-"  pg_quorum drill\n"
-"  echo $DATABASE_URL\n\n";
 
 static volatile SandboxProgress *progress;
 
@@ -89,20 +81,6 @@ fork_child(const struct passwd *user, int death_signal)
 	return pid;
 }
 
-static void
-exec_command_when_ready(char **command)
-{
-	char	   *shell[] = {getenv("SHELL"), NULL};
-
-	sandbox_wait_for(&progress->ready);
-	if (shell[0] == NULL || shell[0][0] == '\0')
-		shell[0] = "/bin/sh";
-	if (command[0] == NULL)
-		fputs(things_to_try, stderr);
-	(void) signal(SIGPIPE, SIG_DFL);
-	exec_command_or_exit(command[0] != NULL ? command : shell);
-}
-
 /* The supervisors write to a pipe, so that they draw no progress bars and are silent at the end. */
 static void
 start_children(const Sandbox *sandbox, Keeper *keeper)
@@ -113,11 +91,16 @@ start_children(const Sandbox *sandbox, Keeper *keeper)
 		pipe2(keeper->messages, O_CLOEXEC | O_NONBLOCK) != 0)
 		pg_fatal("could not prepare the processes of the sandbox: %m");
 	if ((keeper->command = fork_child(NULL, SIGKILL)) == 0)
-		exec_command_when_ready(sandbox->command);
+	{
+		sandbox_wait_for(&progress->ready);
+		sandbox_environment_exec(sandbox);
+	}
 	(void) setsid();
 	(void) dup2(null, STDIN_FILENO);
 	(void) dup2(null, STDOUT_FILENO);
 	setenv("HOME", sandbox->directory, 1);	/* hides ~/.postgresql */
+	if ((keeper->relay = fork_child(&sandbox->owner, SIGKILL)) == 0)
+		sandbox_relay_run(sandbox);
 	if ((keeper->drill = fork_child(&sandbox->owner, SIGKILL)) == 0)
 		exit(sandbox_drill_run(sandbox) ? EXIT_FINE : EXIT_DEGRADED);
 	for (int i = 0; i < SANDBOX_MEMBERS; i++)
@@ -149,6 +132,8 @@ collect_from_children(Keeper *keeper)
 			keeper->drill = 0;
 			keeper->failed |= status != 0;
 		}
+		if (pid == keeper->relay)
+			keeper->failed = !refuse("the relay of the sandbox has stopped", NULL);
 		for (int i = 0; i < SANDBOX_MEMBERS; i++)
 			keeper->failed |= pid == keeper->supervisors[i] && !progress->joined[i];
 	}
@@ -210,28 +195,54 @@ terminate_descendants(void)
 	}
 }
 
+/*
+ * Remove a file, or a directory with its contents.  Returns false, with errno set, on failure.
+ *
+ * Unlike rmtree(), this is safe for root in another user's directory: it follows no symbolic link,
+ * even one that replaces a directory meanwhile.  It does not enter a mount point either, for which
+ * the first attempt fails with EBUSY.
+ */
+static bool
+remove_at(int parent, const char *name)
+{
+	DIR		   *directory;
+	int			fd;
+
+	if (unlinkat(parent, name, 0) == 0 || unlinkat(parent, name, AT_REMOVEDIR) == 0 ||
+		errno == ENOENT)
+		return true;
+	if ((errno != ENOTEMPTY && errno != EEXIST) ||
+		(fd = openat(parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW)) < 0 ||
+		(directory = fdopendir(fd)) == NULL)
+		return false;
+	(void) fchmod(fd, S_IRWXU); /* the command may have made it read-only */
+	for (const struct dirent *entry; (entry = readdir(directory)) != NULL;)
+		if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
+			(void) remove_at(fd, entry->d_name);
+	closedir(directory);
+	return unlinkat(parent, name, AT_REMOVEDIR) == 0;
+}
+
 /* Deleting synced files mostly waits for the disk, so one process deletes those of each member. */
-static void
-empty_directory(const Sandbox *sandbox)
+static bool
+remove_directory(const Sandbox *sandbox)
 {
 	pid_t		pids[SANDBOX_MEMBERS] = {0};
-	struct stat status;
+	int			fd = open(sandbox->directory, O_RDONLY | O_DIRECTORY | O_NOFOLLOW);
 
-	for (int i = 0; i < SANDBOX_MEMBERS; i++)
-	{
-		const char *path = sandbox->members[i].directory;
-
-		/* rmtree() would follow a symbolic link in its argument. */
-		if (lstat(path, &status) == 0 && S_ISDIR(status.st_mode) && (pids[i] = fork()) == 0)
-			_exit(rmtree(path, true) ? EXIT_FINE : EXIT_DEGRADED);
-	}
+	for (int i = 0; fd >= 0 && i < SANDBOX_MEMBERS; i++)
+		if ((pids[i] = fork()) == 0)
+			_exit(remove_at(fd, sandbox->members[i].name) ? EXIT_FINE : EXIT_DEGRADED);
 	for (int i = 0; i < SANDBOX_MEMBERS; i++)
 		if (pids[i] > 0)
 			(void) waitpid(pids[i], NULL, 0);
-	(void) rmtree(sandbox->directory, false);
+	if (fd >= 0)
+		close(fd);
+	return remove_at(AT_FDCWD, sandbox->directory) ||
+		refuse("could not remove directory \"%s\": %m", NULL, sandbox->directory);
 }
 
-/* Remove what the stopped members have left.  Returns false after logging an error. */
+/* Remove what the stopped members and the command have left.  Returns false after an error. */
 static bool
 remove_files(const Sandbox *sandbox)
 {
@@ -241,14 +252,11 @@ remove_files(const Sandbox *sandbox)
 		switch_effective_user(&sandbox->owner);
 	for (int i = 0; i < SANDBOX_MEMBERS; i++)
 		sandbox_member_release_memory(&sandbox->members[i]);
-	if (sandbox->keep)
-		pg_log_info("the data and logs of the stopped servers are in \"%s\"", sandbox->directory);
-	else
-		empty_directory(sandbox);
 	if (is_root)
 		switch_effective_user(NULL);
-	return sandbox->keep || rmdir(sandbox->directory) == 0 || errno == ENOENT ||
-		refuse("could not remove directory \"%s\": %m", NULL, sandbox->directory);
+	if (sandbox->keep)
+		pg_log_info("the data and logs of the stopped servers are in \"%s\"", sandbox->directory);
+	return sandbox->keep || remove_directory(sandbox);
 }
 
 static int

@@ -1,0 +1,103 @@
+# Test the faults lost-reply and lost-host of "pg_quorum sandbox --drill": they must expose faulty clients, and pass
+# correct ones.  Also test the summary, and the example in drill.md.  RUNS=10 repeats the faulty clients.
+
+use QuorumTest;
+use FindBin;
+use QuorumByCommand qw(run_it);
+
+my $scratch = PostgreSQL::Test::Utils::tempdir();
+
+# Run a shell script in a drill.  Returns the exit code and both outputs, separated by "|".
+sub drill
+{
+	my ($faults, $script) = @_;
+	return join '|',
+	  run_it(qw(pg_quorum sandbox --set=quorum.lease_duration=5s), "--drill=$faults", 'sh', '-c', $script);
+}
+
+# ---- lost-reply -------------------------------------------------------------------------------
+
+# Each kind of write is repeated blindly after its first failure.  The statements before it must not set off the fault.
+my $blind = <<'END';
+sql() { psql -XAtq -v ON_ERROR_STOP=1 "$DATABASE_URL?sslmode=require" "$@"; }
+until sql -c 'CREATE TABLE IF NOT EXISTS t (kind text, id int)' \
+	-c 'CREATE OR REPLACE FUNCTION put(int) RETURNS void LANGUAGE sql AS $$ INSERT INTO t VALUES ($k$function$k$, $1) $$'
+do :; done
+autocommit() { sql -c 'SELECT 1' -c "INSERT INTO t VALUES ('autocommit', $1)"; }
+commit() { sql -c 'BEGIN; SELECT 1; COMMIT' -c "BEGIN; INSERT INTO t VALUES ('rollback', 0)" -c ROLLBACK \
+	-c BEGIN -c "INSERT INTO t VALUES ('commit', $1)" -c COMMIT; }
+select_function() { sql -c 'SELECT 1' -c "SELECT FROM put($1)"; }
+for write in autocommit commit select_function; do
+	id=1
+	while $write $id >/dev/null; do id=$((id + 1)); sleep 1; done
+	$write $id >/dev/null
+done
+sql -c 'SELECT kind, count(*) - count(DISTINCT id) FROM t GROUP BY 1 ORDER BY 1'
+END
+
+# ---- lost-host --------------------------------------------------------------------------------
+
+my $without_timeouts = q{while echo 'SELECT 1;'; do sleep 0.2; done | psql -XAtq "$DATABASE_URL" >/dev/null};
+
+for (1 .. $ENV{RUNS} // 1)
+{
+	like(
+		drill('lost-reply', $blind),
+		qr/^0\|autocommit\|1\ncommit\|1\nfunction\|1\n\|.*(?:lost-reply of [^\n]*; [1-9]\d* connections? ended\n.*){3}/s,
+		'each lost reply makes a blind client write a duplicate');
+	like(
+		drill('lost-host', $without_timeouts),
+		qr/^1\|\|.*lost-host of alpha[^\n]*; 1 connection ended\n.*the command hangs: it has waited for a lost host for 45 s/s,
+		'a client without timeouts hangs, and fails the drill');
+}
+
+# The first client waits for a reply, and has only keepalives.  The second one sends after the fault.
+my $with_timeouts = <<'END';
+psql -XAtq "$(pg_quorum uri --format=libpq) tcp_user_timeout=0" -c 'SELECT pg_sleep(300)' 2>&1 | grep -o -m 1 'timed out'
+while echo 'SELECT pg_sleep(0);'; do sleep 0.5; done 2>/dev/null |
+	timeout 30 psql -XAtq "$DATABASE_URL?tcp_user_timeout=2000&keepalives_idle=9&keepalives_interval=1" 2>&1 | grep -o -m 1 'timed out'
+until timeout 10 psql -XAtq "$DATABASE_URL" -c 'SELECT quorum.is_leader()'; do :; done
+END
+like(
+	drill('lost-host', $with_timeouts),
+	qr/^0\|timed out\ntimed out\nt\n\|/,
+	'TCP timeouts expire as for a lost host, and new connections reach the new leader');
+
+# ---- the summary ------------------------------------------------------------------------------
+
+# The command reads a server log, so that it needs no connection to notice the fault.
+like(
+	drill('kill', 'until grep -qs "accepting writes" "$PG_QUORUM_SANDBOX"/[bg]*/server.log; do sleep 0.2; done'),
+	qr/^0\|\|.*; 0 connections ended\n.*warning: no fault has ended a connection of the command/s,
+	'a drill warns about a command that does not connect');
+like(
+	drill(
+		'kill',
+		'for url in "$DATABASE_URL" "$DATABASE_PROXY_URL"; do until psql -X "$url" -c "SELECT pg_sleep(300)" 2>&1 | grep -q "was lost"; do :; done & done; wait'
+	),
+	qr/^0\|\|.*; [12] connections? ended\n\z/s,
+	'... but not about one that does');
+like(
+	drill('lost-reply,kill', 'psql -Xc "SELECT pg_sleep(300)"'),
+	qr/^2\|\|.*skipping the fault "lost-reply", because no write has committed for 60 s.* kill of alpha/s,
+	'a drill continues if the command does not write');
+
+# ---- the manual's example ---------------------------------------------------------------------
+
+my $example = `cd '$FindBin::RealBin/../..' && sh test/deploy/pages/block.sh drill.md 'FROM orders'`;
+my $command = `cd '$FindBin::RealBin/../..' && sh test/deploy/pages/block.sh drill.md 'sh orders.sh'`;
+
+sub run_example
+{
+	my ($script) = @_;
+
+	unlink "$scratch/orders.sh";
+	append_to_file("$scratch/orders.sh", $script);
+	return join '|', run_it('sh', '-c', "cd '$scratch' && $command");
+}
+
+like(run_example($example), qr/^0\|\|.* lost-reply of /s, "the manual's example passes");
+like(run_example($example =~ s/ PRIMARY KEY//r =~ s/^test "(.*)" = 100$/echo "$1"\n$&/mr),
+	qr/^1\|10[1-9]\n\|/, '... and fails without its primary key');
+
+done_testing();
