@@ -92,6 +92,23 @@ if [ -n "${DRIVERS:-}" ]; then
 	fi
 fi
 
+# The clients that 526 runs in a sandbox.
+if [ -n "${FRAMEWORKS:-}" ]; then
+	for module in alembic django dj_database_url psycopg2; do
+		/usr/bin/python3 -c "import $module" 2>/dev/null || need "python3-$(echo $module | tr _ -)"
+	done
+	have_tool ruby && ruby -e 'require "pg"; require "active_record"' 2>/dev/null || { need ruby-pg; need ruby-activerecord; }
+	have_tool go || need golang-go
+	[ -e /usr/share/gocode/src/github.com/jackc/pgx/v4 ] || need golang-github-jackc-pgx-v4-dev
+	[ -e /usr/share/gocode/src/github.com/lib/pq ] || need golang-github-lib-pq-dev
+	have_tool npm || need npm
+	if [ ! -d "$node_modules/node_modules/knex" ] && have_tool npm; then
+		[ "$(id -u)" = 0 ] || fail "missing: Knex; run this with sudo once"
+		say "installing pg and knex for node"
+		npm install --silent --no-fund --no-audit --prefix "$node_modules" pg@8 knex@3 >/dev/null || fail "npm could not install knex"
+	fi
+fi
+
 # Whose schemas a major upgrade takes along (354): their servers are of no use here, and stay away.
 applications=/usr/local/lib/pg_quorum-applications
 if [ -n "${APPLICATIONS:-}" ]; then
