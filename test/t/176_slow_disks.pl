@@ -63,14 +63,18 @@ is(term(), $term + 1, 'with 300 ms for a sync on all members, one election suffi
 
 my $receiver = $cluster->on($standby, 'SELECT pid FROM pg_stat_wal_receiver');
 my $syncs = join ' ', slurp_file(slow_file($standby)) =~ m{^$receiver .*/([^/]+)$}mg;
-like($syncs, qr/\.history\.\d+ (?:xlogtemp\S+ )?pg_wal [0-9A-F]{24}\b/,
+like(
+	$syncs,
+	qr/\.history\.\d+ (?:xlogtemp\S+ )?pg_wal [0-9A-F]{24}\b/,
 	'the standby syncs the history file once, and the directory before it flushes WAL of the new timeline');
 
 unlink slow_file($old), slow_file($leader);
 $cluster->start($old);
 $cluster->wait_for_followers;
 my $finding = finding($standby);
-like($finding, qr/^warning\|an fsync takes at least \d+ ms, which is too slow for quorum.lease_duration = 2000 ms/,
+like(
+	$finding,
+	qr/^warning\|an fsync takes at least \d+ ms, which is too slow for quorum.lease_duration = 2000 ms/,
 	'the check names the setting');
 follow_advice(
 	'slow-disk', $finding,

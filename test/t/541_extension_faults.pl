@@ -48,9 +48,13 @@ is($cluster->seen_within(8, sub { $cluster->leader != $first }), undef, '... the
 # The database "idle" has no other transactions than those of the inspection.
 my $counters = q{SELECT xact_commit + xact_rollback, tup_returned FROM pg_stat_database WHERE datname = 'idle'};
 my ($transactions, $rows) = split /\|/, $cluster->on($first, $counters);
-is_eventually(sub { (split /\|/, $cluster->on($first, $counters))[0] >= $transactions + 4 }, 1, '... the library is tested again');
-cmp_ok((split /\|/, $cluster->on($first, $counters))[1] - $rows,
-	'<', $cluster->on($first, 'SELECT count(*) FROM pg_proc'), '... without a scan of the catalogs');
+is_eventually(sub { (split /\|/, $cluster->on($first, $counters))[0] >= $transactions + 4 },
+	1, '... the library is tested again');
+cmp_ok(
+	(split /\|/, $cluster->on($first, $counters))[1] - $rows,
+	'<',
+	$cluster->on($first, 'SELECT count(*) FROM pg_proc'),
+	'... without a scan of the catalogs');
 $first->safe_psql('postgres', 'DROP DATABASE idle');
 ok($cluster->wait_for_health, '... and the cluster is healthy');
 is_eventually(\&successor, 'n2', '... with the same successor');
@@ -82,7 +86,7 @@ my $needed = $cluster->leader;
 my ($other) = grep { $_ != $needed } $first, $second;
 $cluster->wait_for_leader;
 install_on($other);
-is_eventually(sub { $cluster->leader && $cluster->leader->{quorum_name} }, $other->{quorum_name},
-	'... and hands over when the only other running member has it');
+is_eventually(sub { $cluster->leader && $cluster->leader->{quorum_name} },
+	$other->{quorum_name}, '... and hands over when the only other running member has it');
 
 done_testing();
