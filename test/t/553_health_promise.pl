@@ -9,8 +9,7 @@ use QuorumPreload;
 use QuorumQuery;
 use Time::HiRes qw(time);
 
-# Each of the files slow_link and slow_replay limits that stage to about 1 MB per second, and slow_disk to 3 MB.  A
-# standby with a much slower disk cannot keep its stream (see limits.md).
+# Each of the files slow_link, slow_disk and slow_replay limits that stage to about 1 MB per second.
 local $ENV{LD_PRELOAD} = QuorumPreload::library('slow_standby', <<'C');
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -42,7 +41,7 @@ ssize_t recv(int fd, void *buffer, size_t count, int flags)
 ssize_t pwrite(int fd, const void *buffer, size_t count, off_t offset)
 {
 	NEXT("pwrite", int, const void *, size_t, off_t);
-	throttle("slow_disk", count / 3);
+	throttle("slow_disk", count);
 	return next(fd, buffer, count, offset);
 }
 ssize_t pread(int fd, void *buffer, size_t count, off_t offset)
@@ -169,8 +168,10 @@ is(http_status($standby, '/replica'), 200, 'the HTTP check accepts a standby tha
 survives_loss_when_healthy('slow link', $leader);
 
 begin_with('slow_disk', 1);
-write_wal(200);
+write_wal(70);
 degrades('slow disk', $must_receive, 'receiving');
+$cluster->wait_until('slow disk: healthy', sub { health() eq 'healthy' }, 180);
+unlike(slurp_file($leader->logfile), qr/replication timeout/, 'slow disk: the standby keeps its stream');
 survives_loss_when_healthy('slow disk', $other);
 
 # ---- both standbys have to replay ----

@@ -70,6 +70,7 @@
 #define PROMOTION_USUAL_MS	500
 #define START_RETRIES		5
 #define START_RETRY_MS		25		/* first pause, doubled each time */
+#define BURST_MS			1000	/* of receiving without a flush and a reply */
 
 #define REPLY_WRITE_OFFSET	1
 #define REPLY_FLUSH_OFFSET	9		/* 'r', write, flush, apply: int64 each, then the rest */
@@ -93,6 +94,7 @@ static struct
 	bool		history_unsynced;	/* we have stored that file, but its name may not be durable */
 	XLogRecPtr	claimed;		/* the message that is being written ends here */
 	bool		drained;		/* the last receive found no message, so none awaits a reply */
+	uint64		burst_start;	/* since when each receive has found a message; 0 if drained */
 	bool		parted;			/* from its leader: this process goes over to the next one */
 	bool		asking;			/* the source has not answered yet whether it streams */
 	QuorumWalPos left;			/* where it did, until PostgreSQL knows of the next one */
@@ -110,6 +112,7 @@ static int	stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_f
 static void stream_send(WalReceiverConn *conn, const char *buffer, int nbytes);
 static void stream_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli);
 
+static bool stream_burst_is_over(void);
 static void stream_begin(void);
 static void stream_note_local_wal(void);
 static void stream_exit(int code, Datum arg);
@@ -363,6 +366,11 @@ stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 	}
 	if (!pgq_stream_has_disk_space(stream.claimed))
 		stream_leave("the disk is nearly full");
+	if (stream_burst_is_over())
+	{
+		*wait_fd = pgq_stream_always_readable_fd();
+		return 0;
+	}
 	if (!stream_may_stay())
 	{
 		stream_leave_if_told();
@@ -387,6 +395,27 @@ stream_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 		pgq_ack_note_message(*buffer + WAL_HEADER_SIZE, start, length - WAL_HEADER_SIZE);
 	}
 	return length;
+}
+
+/*
+ * While messages keep arriving, PostgreSQL flushes and replies only at the end of a segment.  On a
+ * slow disk that takes longer than the leader waits for a reply, so the caller must see a pause.
+ */
+static bool
+stream_burst_is_over(void)
+{
+	bool		is_over = false;
+
+	if (stream.drained)
+		stream.burst_start = 0;
+	else if (stream.burst_start == 0)
+		stream.burst_start = pgq_now_mono();
+	else if (pgq_now_mono() - stream.burst_start >= BURST_MS * UINT64CONST(1000))
+	{
+		stream.burst_start = 0;
+		is_over = true;
+	}
+	return is_over;
 }
 
 static void
