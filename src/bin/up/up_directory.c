@@ -68,10 +68,11 @@ leftovers_may_have_data(const Up *up)
 			 !S_ISREG(status.st_mode)))
 			return true;
 
-	/* Replay creates only files of relations. */
+	/* Replay creates only files of relations, in directories that are named after an OID. */
 	foreach_dir_entry(entry, up_path(up, "base"))
-		if (entry->d_name[0] != '.' &&
-			(lstat(up_path(up, psprintf("base/%s/PG_VERSION", entry->d_name)), &status) == 0 ||
+		if (entry->d_name[0] != '.' && strcmp(entry->d_name, "pgsql_tmp") != 0 &&
+			(entry->d_name[strspn(entry->d_name, "0123456789")] != '\0' ||
+			 lstat(up_path(up, psprintf("base/%s/PG_VERSION", entry->d_name)), &status) == 0 ||
 			 errno != ENOENT))
 			return true;
 	return false;
