@@ -124,13 +124,14 @@ extern void pgq_collation_check_index(HeapTuple row);
 /* ---- inspection_scheduler.c ------------------------------------------------------- */
 
 #define PGQ_INSPECTION_PROBLEMS_MAX	8
-#define PGQ_INSPECTION_FUNCTIONS_MAX	3	/* QUORUM_DEGRADED_LIBRARIES counts no more */
+#define PGQ_LIBRARY_HASHES		64
 
-/* The libraries of extensions that a database needs, and that are not installed. */
+/* Which of the libraries that the extensions of a database need are not installed. */
 typedef struct PgqMissingLibraries
 {
-	uint64		hashes;			/* a bit for each name hash */
-	Oid			functions[PGQ_INSPECTION_FUNCTIONS_MAX];	/* one of each library, or InvalidOid */
+	uint64		hashes;			/* a bit for the name hash of each missing library */
+	Oid			functions[PGQ_LIBRARY_HASHES];	/* by hash: a function of a needed library, if
+												 * possible of a missing one; or InvalidOid */
 } PgqMissingLibraries;
 
 /* The first problem that an inspection found in one database. */

@@ -34,7 +34,6 @@
 #include "commands/defrem.h"
 #include "common/hashfn.h"
 #include "miscadmin.h"
-#include "port/pg_bitutils.h"
 #include "storage/ipc.h"
 #include "storage/lmgr.h"
 #include "tcop/tcopprot.h"
@@ -106,30 +105,48 @@ inspect_index(HeapTuple row, TupleDesc descriptor)
 	return NULL;
 }
 
-/* Return the library that the function in this row of pg_proc needs, if that is not installed. */
+/* Return the library that the function in this row of pg_proc needs, or NULL. */
 static const char *
-find_missing_library(HeapTuple row)
+get_library(HeapTuple row)
 {
 	bool		null = true;
 	Datum		name = ((Form_pg_proc) GETSTRUCT(row))->prolang != ClanguageId ? (Datum) 0 :
 		SysCacheGetAttr(PROCOID, row, Anum_pg_proc_probin, &null);
-	const char *library = null ? NULL : TextDatumGetCString(name);
 
-	return library == NULL || pgq_library_exists(library, Dynamic_library_path) ? NULL : library;
+	return null ? NULL : TextDatumGetCString(name);
 }
 
-/* Return true if libraries are listed, and their functions still exist and lack them. */
+/* Return true if libraries were missing, and none of the needed ones has come or gone since. */
 static bool
-are_still_missing(const PgqMissingLibraries *libraries)
+are_unchanged(const PgqMissingLibraries *libraries)
 {
-	for (int i = 0; i < PGQ_INSPECTION_FUNCTIONS_MAX && OidIsValid(libraries->functions[i]); i++)
+	for (int hash = 0; hash < PGQ_LIBRARY_HASHES; hash++)
 	{
-		HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(libraries->functions[i]));
+		bool		was_missing = (libraries->hashes >> hash & 1) != 0;
+		HeapTuple	row;
+		const char *library;
 
-		if (row == NULL || find_missing_library(row) == NULL)
+		if (!OidIsValid(libraries->functions[hash]))
+			continue;
+		row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(libraries->functions[hash]));
+		library = row != NULL ? get_library(row) : NULL;
+		if (library == NULL || pgq_library_exists(library, Dynamic_library_path) == was_missing)
 			return false;
 	}
 	return libraries->hashes != 0;
+}
+
+/* If the function belongs to an extension, add its library to missing_libraries. */
+static void
+note_library(Oid function, const char *library, bool is_missing)
+{
+	uint32		hash = string_hash(library, MAXPGPATH) % PGQ_LIBRARY_HASHES;
+
+	if ((!is_missing && OidIsValid(missing_libraries.functions[hash])) ||
+		!OidIsValid(getExtensionOfObject(ProcedureRelationId, function)))
+		return;
+	missing_libraries.functions[hash] = function;
+	missing_libraries.hashes |= (uint64) is_missing << hash;
 }
 
 /* RowInspector for pg_proc. */
@@ -137,15 +154,13 @@ static const char *
 inspect_function(HeapTuple row, TupleDesc descriptor)
 {
 	Form_pg_proc function = (Form_pg_proc) GETSTRUCT(row);
-	const char *library = find_missing_library(row);
-	int			known = pg_popcount64(missing_libraries.hashes);
+	const char *library = get_library(row);
+	bool		is_missing = library != NULL && !pgq_library_exists(library, Dynamic_library_path);
 
-	if (library == NULL)
+	if (library != NULL)
+		note_library(function->oid, library, is_missing);
+	if (!is_missing)
 		return NULL;
-	if (OidIsValid(getExtensionOfObject(ProcedureRelationId, function->oid)))
-		missing_libraries.hashes |= UINT64CONST(1) << string_hash(library, MAXPGPATH) % 64;
-	if (known < PGQ_INSPECTION_FUNCTIONS_MAX && pg_popcount64(missing_libraries.hashes) > known)
-		missing_libraries.functions[known] = function->oid;
 	return psprintf("function \"%s\" needs library \"%s\"", NameStr(function->proname), library);
 }
 
@@ -274,7 +289,7 @@ connect_and_inspect(Oid database)
 	SetConfigOption("lock_timeout", LOCK_TIMEOUT_SETTING, PGC_SUSET, PGC_S_OVERRIDE);
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();
-	if (are_still_missing(pgq_inspection_get_libraries_to_recheck()))
+	if (are_unchanged(pgq_inspection_get_libraries_to_recheck()))
 		return;
 	for (int i = 0; i < (int) lengthof(steps); i++)
 	{

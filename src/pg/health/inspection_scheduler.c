@@ -7,8 +7,8 @@
  * has had a storage error in it (see session_errors.c), or when the health probe misses its
  * directory.  All databases are inspected after the start, for quorum.check(), and on a standby
  * whose leader reports damage (rule G9).  A database that is damaged is inspected until it is
- * repaired.  If it only lacks libraries of extensions, just these are checked until one appears or
- * is no longer needed.
+ * repaired.  If it only lacks libraries of extensions, just the libraries are checked, until one
+ * appears, disappears or is no longer needed.
  *
  * The quorum worker starts one coordinator at a time.  The coordinator reads the shared catalogs,
  * and starts a worker in each database in turn (see inspect_database_files.c).  Requests are atomic
@@ -60,7 +60,7 @@ typedef struct InspectionShared
 	/* Verdict of the worker that runs in a database; valid if verdict.database is that database. */
 	PgqDatabaseProblem verdict;
 
-	/* If these are still missing, that worker exits without a verdict.  Zeros to inspect anyway. */
+	/* If these are unchanged, that worker exits without a verdict.  Zeros to inspect anyway. */
 	PgqMissingLibraries recheck;
 } InspectionShared;
 
@@ -543,7 +543,7 @@ collect_suspects(const List *databases)
 	return oids;
 }
 
-/* Inspect the database again if one of its missing libraries has appeared, or has no use left. */
+/* Inspect the database again if it lacks libraries, and anything about them has changed. */
 static void
 recheck_libraries(const Database *database)
 {
