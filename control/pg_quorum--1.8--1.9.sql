@@ -6,8 +6,8 @@
  * - A new function needs a COMMENT, REVOKE ALL ... FROM PUBLIC, and its GRANT to pg_monitor, if any.
  * - Append a new column to a view with CREATE OR REPLACE VIEW, and compute it in a new function.
  *   Grant that function to PUBLIC, so that all readers of the view can execute it.
- * - Never grant to a user's role.  After a GRANT or REVOKE on an existing object, reset its initial
- *   privileges as the script of 1.8 does.
+ * - Never grant to a user's role.  After a GRANT or REVOKE, reset the object's initial privileges,
+ *   as the last statement does.
  * - Use neither DROP nor REVOKE ON ALL.
  *
  * No name may depend on the caller's search_path.  Views, defaults and BEGIN ATOMIC bodies are
@@ -36,3 +36,16 @@ COMMENT ON COLUMN quorum.members.lag_cause IS
 COMMENT ON COLUMN quorum.members.catch_up_time IS
 	'Estimated time until the member has caught up, while the leader continues to write; NULL if unknown, or if the '
 	'lag does not shrink';
+
+-- The GRANT above has also recorded the roles of any default privileges in pg_init_privs.  A dump
+-- could not be restored after one of them is dropped.  From PostgreSQL 17 on, each of them has a
+-- dependency too.  The actual privileges do not change.
+WITH repaired AS (
+	UPDATE pg_init_privs i SET initprivs = acldefault('f', p.proowner)
+	FROM pg_proc p
+	WHERE p.oid = 'quorum.get_lag_causes()'::regprocedure AND i.classoid = p.tableoid AND i.objoid = p.oid
+	RETURNING i.classoid, i.objoid, p.proowner
+)
+DELETE FROM pg_shdepend s USING repaired r, pg_database b
+WHERE b.datname = current_database() AND s.dbid = b.oid AND s.deptype = 'i'
+	AND s.classid = r.classoid AND s.objid = r.objoid AND s.refobjid <> r.proowner;
