@@ -67,7 +67,7 @@ sample_message(QuorumMessage *message, QuorumMessageType type, bool full)
 			message->position, fuzz_some(0, UINT64_MAX), fuzz_some(0, 1) == 1,
 			fuzz_some(0, 1) == 1, (QuorumNodeId) fuzz_some(0, 15), fuzz_some(0, 1) == 1,
 			(uint8_t) fuzz_some(0, 255), fuzz_some(0, 1) == 1, (QuorumTime) fuzz_some(0, INT64_MAX),
-			(QuorumTime) fuzz_some(0, INT64_MAX)};
+			(QuorumTime) fuzz_some(0, INT64_MAX), (uint8_t) fuzz_some(0, 255)};
 	message->bound.max_lag_us = (QuorumTime) fuzz_some(0, INT64_MAX);
 	message->bound.timeout_us = (QuorumTime) fuzz_some(0, INT64_MAX);
 	message->bound.count = full ? QUORUM_MAX_SITES : (int) fuzz_some(0, 2);
@@ -84,6 +84,7 @@ sample_message(QuorumMessage *message, QuorumMessageType type, bool full)
 	message->trial = fuzz_some(0, 1) == 1;
 	message->copy = (QuorumCopy) fuzz_some(QUORUM_COPY_NONE, QUORUM_COPY_CLONE);
 	message->read_obstacle = (uint8_t) fuzz_some(0, 255);
+	message->replay_state = (uint8_t) fuzz_some(0, 255);
 	message->slots = fuzz_some(0, UINT64_MAX);
 	message->warm = fuzz_some(0, 255);
 	message->data_age_us = (QuorumTime) fuzz_some(0, INT64_MAX);
