@@ -15,6 +15,10 @@
 
 \echo Use "CREATE EXTENSION pg_quorum" to load this file. \quit
 
+-- The default privileges of the installing role must not apply to our objects.  CREATE has no option
+-- for that, so detach them from the role until the last statement.  No other transaction sees this.
+UPDATE pg_catalog.pg_default_acl SET defaclrole = 0 WHERE pg_get_userbyid(defaclrole) = current_user;
+
 CREATE SCHEMA quorum;
 COMMENT ON SCHEMA quorum IS 'Views and functions of pg_quorum for monitoring and managing the cluster';
 GRANT USAGE ON SCHEMA quorum TO pg_monitor, PUBLIC;
@@ -854,7 +858,7 @@ GRANT SELECT ON quorum.proxied_sessions TO pg_monitor;
 
 -- Members apply the tables that have this trigger with superuser privileges.  Their rows belong to one
 -- cluster, so they are not dumped.  Row-level security without a policy excludes roles that could
--- otherwise write to them, through pg_write_all_data or default privileges.
+-- otherwise write to them, through pg_write_all_data.
 CREATE FUNCTION quorum.skip_loaded() RETURNS trigger
 LANGUAGE C AS 'MODULE_PATHNAME', 'pgq_skip_loaded';
 COMMENT ON FUNCTION quorum.skip_loaded() IS
@@ -1600,3 +1604,6 @@ COMMENT ON FUNCTION quorum.wal_barrier() IS
 	'Internal: flushes the leader''s WAL and returns its end; on a standby, returns the replay location';
 REVOKE ALL ON FUNCTION quorum.wal_barrier() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.wal_barrier() TO pg_monitor;
+
+-- Give the default privileges back to the installing role.  This must be the last statement.
+UPDATE pg_catalog.pg_default_acl SET defaclrole = quote_ident(current_user)::regrole WHERE defaclrole = 0;

@@ -1,6 +1,7 @@
 # Test which configuration a copy keeps in "pg_quorum join", who may read the leader's, and what "check" reports.
 
 use QuorumTest;
+use FindBin;
 use QuorumByCommand qw(:DEFAULT command_output command_or_bail file_of pg_ctl);
 
 my $etc = PostgreSQL::Test::Utils::tempdir();
@@ -86,6 +87,26 @@ is(ask($leader, "SET ROLE backup; $read"), 't', '... and so can a role to which 
 # ---- check ----
 
 unlike(findings(), qr/without TLS|clients that verify|error:/, 'check has no finding about TLS');
+
+# The first four roles are as default privileges left them before release 1.9.  The others have only a user's grants.
+my $exposed = 'by_function by_schema by_table by_former_default';
+ask($leader, join('', map { "CREATE ROLE $_;" } split(' ', $exposed), 'operator', 'holder') . <<'SQL');
+ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO by_function, holder;
+ALTER DEFAULT PRIVILEGES GRANT ALL ON SCHEMAS TO by_schema, holder;
+ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO by_table;
+GRANT ALL ON FUNCTION quorum.force TO by_function, operator;
+GRANT ALL ON SCHEMA quorum TO by_schema;
+GRANT SELECT ON ALL TABLES IN SCHEMA quorum TO by_table, operator;
+GRANT ALL ON ALL FUNCTIONS IN SCHEMA quorum TO by_former_default;
+GRANT USAGE ON SCHEMA quorum TO holder;
+GRANT EXECUTE ON FUNCTION quorum.acquire TO holder;
+SQL
+sub exposed_roles { return join ' ', sort(findings() =~ /^WARN +role (\S+) has administrative privileges/mg) }
+is(exposed_roles(), join(' ', sort split ' ', $exposed), 'check names the roles that default privileges have reached');
+my ($revokes) = slurp_file("$FindBin::RealBin/../../docs/security.md") =~ /^### Default privileges.*?```sql\n(.*?)```/ms;
+ask($leader, ask($leader, $revokes));
+is(exposed_roles(), '', '... and none after its advice');
+
 my $rules = file_of(2, 'pg_hba.conf') =~ s/^hostnossl .*\n//mgr;
 for (
 	[ '', 1 ],

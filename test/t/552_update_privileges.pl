@@ -1,7 +1,9 @@
 # Test that the privileges which users have granted or revoked survive an update from each release, followed by a
-# dump and restore, and that a role which had privileges can be dropped in between.
+# dump and restore, and that a role which had privileges can be dropped in between.  Also test that default privileges
+# reach no object that an installation or an update creates.
 
 use QuorumTest;
+use FindBin;
 use PostgreSQL::Test::Cluster;
 
 my $node = PostgreSQL::Test::Cluster->new('plain');
@@ -43,5 +45,65 @@ SQL
 	is($node->safe_psql('copy', $privileges), $after, "$version: the copy has the same privileges");
 	$node->safe_psql($_, 'DROP EXTENSION pg_quorum') for qw(postgres copy);
 }
+
+# ---- default privileges ----
+
+my $defaults = join '', map { "ALTER DEFAULT PRIVILEGES GRANT ALL ON $_ TO PUBLIC;
+	ALTER DEFAULT PRIVILEGES GRANT ALL ON $_ TO \"An app\", pg_monitor WITH GRANT OPTION;" }
+  qw(FUNCTIONS TABLES SEQUENCES TYPES SCHEMAS);
+my $effective = <<'SQL';
+SELECT kind, pg_describe_object(classid, objid, 0), unnest(acl)::text FROM (
+	SELECT 'now', tableoid, oid, coalesce(proacl, acldefault('f', proowner)) FROM pg_proc
+	UNION ALL SELECT 'now', tableoid, oid, coalesce(relacl, acldefault(translate(relkind::text, 'Sv', 'sr')::"char", relowner))
+	FROM pg_class WHERE relkind IN ('r', 'v', 'S')
+	UNION ALL SELECT 'now', tableoid, oid, typacl FROM pg_type
+	UNION ALL SELECT 'now', tableoid, oid, nspacl FROM pg_namespace
+	UNION ALL SELECT 'initially', classoid, objoid, initprivs FROM pg_init_privs
+	WHERE initprivs::text <> acldefault('s', 10)::text) o(kind, classid, objid, acl)
+	JOIN pg_depend USING (classid, objid) JOIN pg_extension e ON e.oid = refobjid AND extname = 'pg_quorum' AND deptype = 'e'
+ORDER BY 1, 2, 3
+SQL
+my $reset = 'DROP EXTENSION pg_quorum; DROP OWNED BY "An app"; DELETE FROM pg_default_acl';
+my $named = $node->safe_psql('postgres', qq{CREATE ROLE "An app"; CREATE EXTENSION pg_quorum; $effective; $reset});
+
+$node->safe_psql('postgres', 'CREATE ROLE "An admin" SUPERUSER');
+my $stored = $node->safe_psql('postgres', "$defaults SELECT * FROM pg_default_acl ORDER BY oid");
+is($node->safe_psql('postgres', "CREATE EXTENSION pg_quorum; $effective"), $named, 'an installation ignores default privileges');
+is($node->safe_psql('postgres', 'SELECT * FROM pg_default_acl ORDER BY oid'), $stored, '... and preserves them');
+is( $node->safe_psql(
+		'postgres', qq{DROP EXTENSION pg_quorum; BEGIN; SET ROLE "An admin"; $defaults CREATE EXTENSION pg_quorum;
+		CREATE TABLE later (); SELECT has_table_privilege('An app', 'later', 'SELECT'),
+		has_function_privilege('An app', 'quorum.resume()', 'EXECUTE'); ROLLBACK; CREATE EXTENSION pg_quorum; $reset}),
+	't|f',
+	'... also those of another superuser, for the rest of the transaction');
+
+for my $version (map { "1.$_" } 0 .. 8)
+{
+	my $after = $node->safe_psql('postgres', <<"SQL");
+CREATE EXTENSION pg_quorum VERSION '$version';
+GRANT EXECUTE ON FUNCTION quorum.resume TO "An app";
+$defaults
+ALTER DEFAULT PRIVILEGES IN SCHEMA quorum GRANT EXECUTE ON FUNCTIONS TO kept;
+ALTER EXTENSION pg_quorum UPDATE;
+$effective; DROP OWNED BY kept; $reset
+SQL
+	is( join(' ', $after =~ /quorum\.(\w+).*"An app"=X\//g),
+		$version lt '1.4' ? 'failover resume' : 'resume',
+		"$version: a user's own grant stays");
+	is($after =~ s/^now.*"An app"=X\/.*\n//mgr, $named, "$version: an update ignores default privileges");
+}
+
+# An installation of 1.8 has granted them, and recorded them as initial privileges.
+my ($revokes) = slurp_file("$FindBin::RealBin/../../docs/security.md") =~ /^### Default privileges.*?```sql\n(.*?)```/ms;
+$node->safe_psql('postgres', $defaults =~ s/ WITH GRANT OPTION//gr . <<'SQL');
+CREATE EXTENSION pg_quorum VERSION '1.8';
+UPDATE pg_init_privs SET initprivs = proacl FROM pg_proc p WHERE objoid = p.oid AND pronamespace = 'quorum'::regnamespace;
+SQL
+$node->safe_psql('postgres', 'ALTER EXTENSION pg_quorum UPDATE');
+$node->safe_psql('postgres', $node->safe_psql('postgres', $revokes));
+is($node->safe_psql('postgres', $effective), $named, 'the statements from the manual revoke them from an existing installation');
+$node->safe_psql('postgres', qq{ALTER DEFAULT PRIVILEGES REVOKE ALL ON $_ FROM "An app"})
+  for qw(FUNCTIONS TABLES SEQUENCES TYPES SCHEMAS);
+is($node->psql('postgres', 'DROP ROLE "An app"'), 0, '... and the role can be dropped');
 
 done_testing();
