@@ -94,7 +94,7 @@ SQL
 }
 
 # An installation of 1.8 has granted them, and recorded them as initial privileges.
-my ($revokes) = slurp_file("$FindBin::RealBin/../../docs/security.md") =~ /^### Default privileges.*?```sql\n(.*?)```/ms;
+my ($revokes) = slurp_file("$FindBin::RealBin/../../docs/releases.md") =~ /^### Check default privileges.*?```sql\n(.*?)```/ms;
 $node->safe_psql('postgres', $defaults =~ s/ WITH GRANT OPTION//gr . <<'SQL');
 CREATE EXTENSION pg_quorum VERSION '1.8';
 UPDATE pg_init_privs SET initprivs = proacl FROM pg_proc p WHERE objoid = p.oid AND pronamespace = 'quorum'::regnamespace;
