@@ -103,7 +103,8 @@ GRANT EXECUTE ON FUNCTION quorum.acquire TO holder;
 SQL
 sub exposed_roles { return join ' ', sort(findings() =~ /^WARN +role (\S+) has administrative privileges/mg) }
 is(exposed_roles(), join(' ', sort split ' ', $exposed), 'check names the roles that default privileges have reached');
-my ($revokes) = slurp_file("$FindBin::RealBin/../../docs/releases.md") =~ /^### Check default privileges.*?```sql\n(.*?)```/ms;
+my ($revokes) =
+  slurp_file("$FindBin::RealBin/../../docs/releases.md") =~ /^### Check default privileges.*?```sql\n(.*?)```/ms;
 ask($leader, ask($leader, $revokes));
 is(exposed_roles(), '', '... and none after its advice');
 

@@ -48,9 +48,10 @@ SQL
 
 # ---- default privileges ----
 
-my $defaults = join '', map { "ALTER DEFAULT PRIVILEGES GRANT ALL ON $_ TO PUBLIC;
-	ALTER DEFAULT PRIVILEGES GRANT ALL ON $_ TO \"An app\", pg_monitor WITH GRANT OPTION;" }
-  qw(FUNCTIONS TABLES SEQUENCES TYPES SCHEMAS);
+my $defaults = join '', map {
+	"ALTER DEFAULT PRIVILEGES GRANT ALL ON $_ TO PUBLIC;
+	ALTER DEFAULT PRIVILEGES GRANT ALL ON $_ TO \"An app\", pg_monitor WITH GRANT OPTION;"
+} qw(FUNCTIONS TABLES SEQUENCES TYPES SCHEMAS);
 my $effective = <<'SQL';
 SELECT kind, pg_describe_object(classid, objid, 0), unnest(acl)::text FROM (
 	SELECT 'now', tableoid, oid, coalesce(proacl, acldefault('f', proowner)) FROM pg_proc
@@ -68,7 +69,8 @@ my $named = $node->safe_psql('postgres', qq{CREATE ROLE "An app"; CREATE EXTENSI
 
 $node->safe_psql('postgres', 'CREATE ROLE "An admin" SUPERUSER');
 my $stored = $node->safe_psql('postgres', "$defaults SELECT * FROM pg_default_acl ORDER BY oid");
-is($node->safe_psql('postgres', "CREATE EXTENSION pg_quorum; $effective"), $named, 'an installation ignores default privileges');
+is($node->safe_psql('postgres', "CREATE EXTENSION pg_quorum; $effective"),
+	$named, 'an installation ignores default privileges');
 is($node->safe_psql('postgres', 'SELECT * FROM pg_default_acl ORDER BY oid'), $stored, '... and preserves them');
 is( $node->safe_psql(
 		'postgres', qq{DROP EXTENSION pg_quorum; BEGIN; SET ROLE "An admin"; $defaults CREATE EXTENSION pg_quorum;
@@ -94,14 +96,16 @@ SQL
 }
 
 # An installation of 1.8 has granted them, and recorded them as initial privileges.
-my ($revokes) = slurp_file("$FindBin::RealBin/../../docs/releases.md") =~ /^### Check default privileges.*?```sql\n(.*?)```/ms;
+my ($revokes) =
+  slurp_file("$FindBin::RealBin/../../docs/releases.md") =~ /^### Check default privileges.*?```sql\n(.*?)```/ms;
 $node->safe_psql('postgres', $defaults =~ s/ WITH GRANT OPTION//gr . <<'SQL');
 CREATE EXTENSION pg_quorum VERSION '1.8';
 UPDATE pg_init_privs SET initprivs = proacl FROM pg_proc p WHERE objoid = p.oid AND pronamespace = 'quorum'::regnamespace;
 SQL
 $node->safe_psql('postgres', 'ALTER EXTENSION pg_quorum UPDATE');
 $node->safe_psql('postgres', $node->safe_psql('postgres', $revokes));
-is($node->safe_psql('postgres', $effective), $named, 'the statements from the manual revoke them from an existing installation');
+is($node->safe_psql('postgres', $effective),
+	$named, 'the statements from the manual revoke them from an existing installation');
 $node->safe_psql('postgres', qq{ALTER DEFAULT PRIVILEGES REVOKE ALL ON $_ FROM "An app"})
   for qw(FUNCTIONS TABLES SEQUENCES TYPES SCHEMAS);
 is($node->psql('postgres', 'DROP ROLE "An app"'), 0, '... and the role can be dropped');
