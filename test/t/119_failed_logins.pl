@@ -1,5 +1,6 @@
 # Test what pg_quorum prints when a member rejects its login: no warning during a restart, a single warning for
 # a persistent failure, and a problem in "status".  It may suggest a clone only for corrupt catalogs.
+# Also test at which address and in which database -D logs in, and that it waits for a restarting member.
 
 use QuorumTest;
 use QuorumAdvice;
@@ -13,6 +14,7 @@ my $library = QuorumPreload::library('failing_logins', <<'C', "-I$headers");
 #include <unistd.h>
 #include "fmgr.h"
 #include "miscadmin.h"
+#include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
 PG_MODULE_MAGIC;
 static bool is_tcp(void)
@@ -22,10 +24,18 @@ static bool is_tcp(void)
 	(void) inet_client_port(call);
 	return !call->isnull;
 }
+static char *server_address(void)
+{
+	LOCAL_FCINFO(call, 0);
+	InitFunctionCallInfoData(*call, NULL, 0, InvalidOid, NULL, NULL);
+	return TextDatumGetCString(DirectFunctionCall1(network_host, inet_server_addr(call)));
+}
 void _PG_init(void)
 {
 	if (!is_tcp() || !OidIsValid(MyDatabaseId))
 		return;
+	if (access(psprintf("closed_at_%s", server_address()), F_OK) == 0)
+		ereport(FATAL, errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION), errmsg("closed at this address"));
 	if (access("restarting", F_OK) == 0)
 	{
 		ereport(WARNING, errcode(ERRCODE_ADMIN_SHUTDOWN), errmsg("immediate shutdown"));
@@ -57,7 +67,8 @@ sub output_with_fault
 }
 
 push @settings, "--set=session_preload_libraries=$library";
-command_ok([ 'pg_quorum', 'init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token" ],
+my @init = ('pg_quorum', 'init', place(1), "--token-file=$token");
+command_ok([ @init, '--initdb', @settings, '--allow=127.0.0.1/32', '--set=listen_addresses=127.0.0.2,127.0.0.1' ],
 	'init');
 
 my $output = output_with_fault(1, 'restarting', 'status');
@@ -75,6 +86,62 @@ $output = output_with_fault(1, 'locked_out_after_one_login', 'restart');
 unlink directory(1) . '/locked_out' or die "locked_out: $!\n";
 like($output, qr/some other warning/, 'a login fails only in the second survey');
 unlike($output, qr/Unix socket is used/, '... which uses the socket without a warning');
+
+# ---- the address and the database ---------------------------------------------------------
+
+unlike(output_with_fault(1, 'closed_at_127.0.0.2', 'status') . log_of(1),
+	qr/closed at/, '-D logs in at the address of the member, not at the first listen address');
+$output = output_with_fault(1, 'closed_at_127.0.0.1', 'status');
+like($output, qr/\A(?!.*warning).*n1 +leader/s, '... but tries the latter too');
+
+ask(1, "CREATE DATABASE $_") // die for qw(shop stock);
+wait_until('the list of databases', sub { slurp_file(directory(1) . '/pg_quorum/databases') =~ /^stock$/m });
+my $hba = directory(1) . '/pg_hba.conf';
+my $usual_rules = slurp_file($hba);
+
+# Put rules before the usual ones, and wait until new sessions have them.
+sub prepend_rules
+{
+	my ($rules) = @_;
+	my $reloaded = () = log_of(1) =~ /reloading configuration files/g;
+
+	truncate $hba, 0 or die "$hba: $!\n";
+	append_to_file($hba, "$rules\n$usual_rules");
+	run_it('pg_ctl', 'reload', '-D', directory(1));
+	wait_until('the reload', sub { $reloaded < (() = log_of(1) =~ /reloading configuration files/g) });
+	return;
+}
+
+sub output_of { my (@arguments) = @_; return join '', (run_it('pg_quorum', @arguments, '-D', directory(1)))[ 1, 2 ] }
+
+my $rule = 'hostssl postgres quorum_replicator 127.0.0.1/32 scram-sha-256';
+my $advice = qr/hint: Add this line to pg_hba\.conf .*: \Q$rule\E$/m;
+for my $rules ('host all all all reject', 'host postgres all all reject')
+{
+	prepend_rules($rules);
+	like(output_of('status'), qr/$advice.*n1 +leader|n1 +leader.*$advice/s,
+		"$rules: the socket is used, and the rule is named");
+	prepend_rules("local all all reject\n$rules");
+	like(output_of('status'), qr/could be reached.*$advice/s, '... which is also named without a socket');
+}
+prepend_rules('host all all all reject');
+like(output_of('init', "--token-file=$token"), qr/rejects the login of "pg_quorum status".*$advice/s, 'init warns');
+like(output_of('status', '-d', 'shop'), qr/not in database "shop"/, '-d also applies to the socket');
+prepend_rules("$rule\nlocal all all reject\nhost all all all reject");
+like(output_of('status'), qr/\A(?!.*warning).*n1 +leader/s, 'the advised rule is enough');
+
+SKIP:
+{
+	skip 'PostgreSQL was built without LDAP', 1 if !check_pg_config('#define USE_LDAP 1');
+	prepend_rules("host all all all ldap ldapserver=127.0.0.1 ldapport=$port{6}[0] ldapprefix=cn=");
+	like(output_of('status'), qr/LDAP authentication failed.*$advice/s, 'a rule with another method has matched');
+}
+prepend_rules('');
+unlike(output_of('init', "--token-file=$token"), qr/rejects the login/, 'init does not warn without a reason');
+like(output_of('status', '-d', 'shop'), qr/not in database "shop"/, '-d is not overridden');
+like(output_of('token', '-d', 'postgres'), qr/\A\S+\n\z/, 'token takes both -D and -d');
+
+# ---- other members ------------------------------------------------------------------------
 
 command_ok([ 'pg_quorum', 'join', place($_), @settings, "\@$token" ], "n$_ joins") for 2, 3;
 like_eventually(
@@ -94,5 +161,16 @@ follow_advice(
 	'catalog-damage', $output,
 	with => { DIRECTORY => directory(2) },
 	solved => sub { (run_it('pg_quorum', 'status', '-D', directory(1)))[1] =~ /^ n2 .* streams /m });
+
+for my $command ([ 'settings', 'work_mem=9MB', '--yes' ], [ 'restart', '--pending', '--yes' ])
+{
+	my $former = leader();
+	my @on_former = ('-D', directory($former));
+
+	wait_until('a healthy cluster', sub { (run_it('pg_quorum', 'status', @on_former))[0] == 0 });
+	command_ok([ 'pg_quorum', 'switchover', @on_former ], 'a switchover');
+	my ($rc, undef, $err) = run_it('pg_quorum', @$command, @on_former);
+	is("$rc $err", '0 ', "... directly after which $command->[0] works on the former leader");
+}
 
 done_testing();

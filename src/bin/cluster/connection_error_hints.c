@@ -8,6 +8,7 @@
  */
 #include "bin/base/parallel_query.h"
 
+#include "bin/host/local_server_control.h"
 #include "bin/host/member_config_files.h"
 
 static bool
@@ -36,6 +37,14 @@ endpoint_error_concerns_certificate(const ConnSpec *spec, const Endpoint *e)
 		 connspec_get_option(spec, "sslcert") != NULL);
 }
 
+/* Return true if the server has shown that this database does not have the extension. */
+bool
+endpoint_lacks_extension(const Endpoint *e)
+{
+	return e->step == STEP_SCHEMA_CHECK || strcmp(e->sqlstate, "3D000") == 0 ||
+		strcmp(e->query_sqlstate, "42P01") == 0 || strcmp(e->query_sqlstate, "3F000") == 0;
+}
+
 /* Return true if the login comes from a token or a member's files, and not from the user. */
 static bool
 uses_member_login(const ConnSpec *spec)
@@ -59,13 +68,27 @@ hint_for_password_failure(const ConnSpec *spec, const char *role)
 					role);
 }
 
+/* Return a hint with the pg_hba.conf rule that admits this connection. */
+static const char *
+hint_for_missing_rule(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
+{
+	const char *mode = connspec_get_option(spec, "sslmode");
+	bool		needs_tls = is_same_value(mode, "require") || (mode != NULL && strstr(mode, "verify") == mode);
+	const char *address = source_address_for(PQhostaddr(e->conn), NULL);
+
+	/* After network address translation, the server's message has another address than ours. */
+	if (address != NULL && error_contains(e, "pg_hba.conf") && !error_contains(e, address))
+		address = NULL;
+	return psprintf("Add this line to pg_hba.conf of that server, before the other rules, and reload it: %s",
+					hba_format_rule(needs_tls ? "hostssl" : "host", dbname, role, address));
+}
+
 /* Return a hint for an authorization failure (SQLSTATE class 28) other than a wrong password. */
 static const char *
 hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
 {
 	if (error_contains(e, "pg_hba.conf"))
-		return psprintf("Add this line to pg_hba.conf of that server, and reload it: host %s %s "
-						"ADDRESS scram-sha-256", dbname, role);
+		return hint_for_missing_rule(spec, e, role, dbname);
 	if (endpoint_error_concerns_certificate(spec, e))
 		return !uses_member_login(spec) ?
 			"Specify a client certificate that the server accepts, with sslcert and sslkey in -d." :
@@ -73,6 +96,10 @@ hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role,
 	if (!uses_member_login(spec))
 		return "Use -U to specify a role that the server accepts, or run the command as another "
 			   "operating system user.";
+
+	/* A rule for other clients has matched, with a method such as ident or ldap. */
+	if (strstr(PQerrorMessage(e->conn), "LOCATION:  auth_failed,") != NULL)
+		return hint_for_missing_rule(spec, e, role, dbname);
 	return psprintf("Role \"%s\" needs the attributes LOGIN and REPLICATION. \"%s init\" creates this role.", role, progname);
 }
 
@@ -115,6 +142,9 @@ endpoint_error_hint(const ConnSpec *spec, const Endpoint *e)
 		dbname = "postgres";
 	if (e->step == STEP_SCHEMA_CHECK)
 		return "Use -d to specify the database that contains the extension.";
+	if (e->step == STEP_QUERY && endpoint_lacks_extension(e))
+		return psprintf("The extension is not in database \"%s\". Specify its database with -d, or "
+						"run \"%s init\".", dbname, progname);
 	if (e->sqlstate[0] != '\0')
 		return hint_for_sqlstate(spec, e, role, dbname);
 	if (e->conn != NULL && PQconnectionNeedsPassword(e->conn))

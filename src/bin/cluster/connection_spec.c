@@ -247,7 +247,7 @@ spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
  * default role.
  */
 bool
-socket_rejects_role(const char *directory, const char *port, const char *role)
+socket_rejects_role(const char *directory, const char *port, const char *role, const char *dbname)
 {
 	uid_t		effective = geteuid();
 	PGconn	   *conn;
@@ -256,14 +256,40 @@ socket_rejects_role(const char *directory, const char *port, const char *role)
 	/* "pg_quorum hold" will connect as root, whatever the effective user ID is now. */
 	if (role == NULL || seteuid(getuid()) != 0)
 		return false;
-	conn = connect_with("dbname=postgres connect_timeout=3", "host", directory, "port", port,
-						"user", role, NULL);
+	conn = connect_with("connect_timeout=3", "host", directory, "port", port, "user", role,
+						"dbname", dbname, NULL);
 	if (seteuid(effective) != 0)
 		pg_fatal("could not restore the effective user ID: %m");
 	refuses = PQstatus(conn) != CONNECTION_OK && !PQconnectionNeedsPassword(conn) &&
 		!PQconnectionUsedPassword(conn);
 	PQfinish(conn);
 	return refuses;
+}
+
+/*
+ * Return the host at which to reach the local server over TCP: that of quorum.address, for which
+ * the members' pg_hba.conf rules and the certificate were made.  Sets spec->second_host.
+ *
+ * If that address is not on this host, it may lead to another server, as in a copy of the data
+ * directory.  We then use the server's listen address, unless the host name has to be verified.
+ */
+static char *
+spec_choose_tcp_host(ConnSpec *spec, const LocalServer *server)
+{
+	char	   *address = server_setting(server, "quorum.address");
+	char	   *listen_host = server_tcp_host(server->directory);
+	char	   *host;
+	int			quorum_port;
+	bool		is_own;
+
+	if (address == NULL || !split_address(address, &host, &quorum_port))
+		return listen_host;
+	if (is_same_value(connspec_get_option(spec, "sslmode"), "verify-full"))
+		return host;
+	(void) source_address_for(host, &is_own);
+	if (is_own && strcmp(host, listen_host) != 0)
+		spec->second_host = listen_host;
+	return is_own ? host : listen_host;
 }
 
 /*
@@ -275,10 +301,7 @@ static char *
 spec_prepare_tcp_host(ConnSpec *spec, const LocalServer *server)
 {
 	char	   *conninfo = server_setting(server, "quorum.conninfo");
-	char	   *address = server_setting(server, "quorum.address");
 	PQconninfoOption *options = conninfo != NULL ? PQconninfoParse(conninfo, NULL) : NULL;
-	char	   *host;
-	int			quorum_port;
 
 	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
 	{
@@ -287,8 +310,16 @@ spec_prepare_tcp_host(ConnSpec *spec, const LocalServer *server)
 			connspec_set_option(spec, o->keyword, resolve_option_path(server->directory, o));
 	}
 	PQconninfoFree(options);
-	return address != NULL && split_address(address, &host, &quorum_port) ? host :
-		server_tcp_host(server->directory);
+	return spec_choose_tcp_host(spec, server);
+}
+
+/* Set the database, also for the fallback. */
+void
+connspec_set_database(ConnSpec *spec, const char *name)
+{
+	connspec_set_option(spec, "dbname", name);
+	if (spec->fallback != NULL)
+		connspec_set_option(spec->fallback, "dbname", name);
 }
 
 /*
@@ -302,9 +333,7 @@ connspec_advance_to_next_database(ConnSpec *spec)
 
 	if (name == NULL || name[0] == '\0')
 		return false;
-	connspec_set_option(spec, "dbname", name);
-	if (spec->fallback != NULL)
-		connspec_set_option(spec->fallback, "dbname", name);
+	connspec_set_database(spec, name);
 	return true;
 }
 
@@ -377,17 +406,13 @@ static void
 spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 {
 	LocalServer server = {.directory = common->directory};
-	const char *mode;
 	bool		as_member;
-	char	   *address;
 	char	   *host;
-	char	   *socket;
 	char	   *port;
-	int			quorum_port;
 
 	if (!spec_check_local_server(common))
 		exit(EXIT_UNREACHABLE);
-	socket = host = known_host;
+	host = known_host;
 	port = known_port;
 	find_config_directory(&server);
 	connspec_set_option(spec, "port", port);
@@ -397,25 +422,15 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 		(void) connspec_advance_to_next_database(spec);
 	if (as_member)
 	{
-		host = server_tcp_host(common->directory);
-		mode = connspec_get_option(spec, "sslmode");
-		/* The server's certificate is issued for the host name that the other members use. */
-		if (mode != NULL && strcmp(mode, "verify-full") == 0 &&
-			(address = server_setting(&server, "quorum.address")) != NULL)
-			(void) split_address(address, &host, &quorum_port);
+		spec->fallback = connspec_create_from_options(&(CommonOptions) {.host = host, .port = port}, NULL);
+		connspec_set_option(spec->fallback, "dbname", connspec_get_option(spec, "dbname"));
+		host = spec_choose_tcp_host(spec, &server);
 	}
-	else
-	{
-		if (socket_rejects_role(socket, port, common->username))
-			host = spec_prepare_tcp_host(spec, &server);
-		socket = NULL;
-	}
+	else if (socket_rejects_role(host, port, common->username,
+								 common->dbname != NULL ? common->dbname : connspec_get_option(spec, "dbname")))
+		host = spec_prepare_tcp_host(spec, &server);
 	connspec_set_option(spec, "host", host);
 	connspec_set_option(spec, "hostaddr", NULL);
-	if (socket != NULL)
-		spec->fallback =
-			connspec_create_from_options(&(CommonOptions) {.host = socket, .port = port,
-								.dbname = pg_strdup(connspec_get_option(spec, "dbname"))}, NULL);
 }
 
 /*
@@ -456,9 +471,12 @@ connspec_add_replication_role_fallback(ConnSpec *spec, PGconn *conn)
 	directory = rows != NULL && PQntuples(rows) == 1 ? result_field(rows, 0, "setting") : NULL;
 	if (directory != NULL && access(passfile_locate(directory), R_OK) == 0 &&
 		server_is_local(conn, directory))
+	{
 		spec->fallback =
 			connspec_create_from_options(&(CommonOptions) {.directory = pg_strdup(directory)},
 										 NULL);
+		connspec_set_database(spec->fallback, PQdb(conn));
+	}
 	PQclear(rows);
 }
 
@@ -639,7 +657,9 @@ connspec_create_from_options(const CommonOptions *common, Endpoints *endpoints)
 	if (is_conninfo)
 		spec_merge_conninfo(spec, common->dbname, true);
 	else if (common->dbname != NULL)
-		connspec_set_option(spec, "dbname", common->dbname);
+		connspec_set_database(spec, common->dbname);
+	if (is_conninfo ? conninfo_get_option(common->dbname, "dbname") != NULL : common->dbname != NULL)
+		spec->databases = NULL;
 	if (common->host != NULL)
 	{
 		connspec_set_option(spec, "host", common->host);

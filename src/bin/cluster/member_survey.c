@@ -587,49 +587,105 @@ is_transient_failure(const Endpoint *e)
 }
 
 /*
- * Return true if no member has responded, and a running server suggests that we are in the wrong
- * database: it does not exist, lacks the extension, or is not accessible to the role.
+ * Return true if the server's response leaves open that another database works: this one does not
+ * exist, lacks the extension, or is not accessible to the role.
  */
 static bool
-should_try_next_database(const Survey *survey)
+permits_next_database(const Endpoint *e)
 {
-	for (int i = 0; i < survey->endpoints.count && survey->reference == NULL; i++)
-	{
-		const Endpoint *e = &survey->endpoints.list[i];
-
-		if (e->error != NULL && !e->hangs &&
-			(((e->result_count > 0 || e->step == STEP_SCHEMA_CHECK) && !is_transient_failure(e)) ||
-			 strcmp(e->sqlstate, "3D000") == 0 || strcmp(e->sqlstate, "42501") == 0 ||
-			 strcmp(e->sqlstate, "28000") == 0))
-			return true;
-	}
-	return false;
+	return e->error != NULL && !e->hangs &&
+		(((e->result_count > 0 || e->step == STEP_SCHEMA_CHECK) && !is_transient_failure(e)) ||
+		 strcmp(e->sqlstate, "3D000") == 0 || strcmp(e->sqlstate, "42501") == 0 ||
+		 strcmp(e->sqlstate, "28000") == 0);
 }
 
 /*
  * Query the local server through its Unix socket.  The server's owner can still log in there when
- * the replication role is locked out.
+ * the replication role is locked out.  Returns the socket's endpoint if the login has succeeded.
  */
-static void
+static const Endpoint *
 query_via_local_socket(Survey *survey)
 {
 	const Endpoint *refused = &survey->endpoints.list[0];
+	const Endpoint *socket;
 
-	if (!connspec_add_fallback_socket_endpoint(survey->spec, &survey->endpoints))
-		return;
+	if (refused->hangs || interrupted() ||
+		!connspec_add_fallback_socket_endpoint(survey->spec, &survey->endpoints))
+		return NULL;
 	endpoints_connect_and_query_all(&survey->endpoints, survey->spec->fallback, status_sql);
 	survey->reference = find_reference_endpoint(survey);
-	if (survey->reference == NULL || refused->error == NULL || survey->rotating_passwords)
-		return;
 
 	/*
 	 * The server may have started between the two attempts, above all while a command repeats its
 	 * survey during a restart.  The first survey has already reported any lasting problem.
 	 */
-	if (survey->spec_borrowed || strcmp(refused->sqlstate, "57P03") == 0)
-		return;
-	pg_log_warning("could not connect with the replication role, so the Unix socket is used instead: %s", refused->error);
-	pg_log_warning_hint("%s", endpoint_error_hint(survey->spec, refused));
+	if (survey->reference != NULL && refused->error != NULL && !survey->rotating_passwords &&
+		!survey->spec_borrowed && strcmp(refused->sqlstate, "57P03") != 0)
+	{
+		pg_log_warning("could not connect with the replication role, so the Unix socket is used instead: %s", refused->error);
+		pg_log_warning_hint("%s", endpoint_error_hint(survey->spec, refused));
+	}
+	socket = &survey->endpoints.list[survey->endpoints.count - 1];
+	return socket->step != STEP_CONNECT ? socket : NULL;
+}
+
+/* Query the endpoints that have not been queried yet, and set survey->reference. */
+static void
+query_endpoints(Survey *survey)
+{
+	endpoints_connect_and_query_all(&survey->endpoints, survey->spec, status_sql);
+	survey->reference = find_reference_endpoint(survey);
+}
+
+/*
+ * Query the endpoints in one database after another, until a member responds.
+ *
+ * A rejected login does not show that the database is wrong, so we ask through the Unix socket
+ * before we move on.  That is left for later if the database is listed again.  If no database
+ * works, we return to the first one that may have the extension, whose error is the one to fix.
+ */
+static void
+query_in_each_database(Survey *survey, bool use_socket)
+{
+	ConnSpec   *spec = survey->spec;
+	Endpoints  *endpoints = &survey->endpoints;
+	int			count = endpoints->count;
+	const char *first = connspec_get_option(spec, "dbname");
+	const char *candidate = NULL;
+
+	for (query_endpoints(survey); survey->reference == NULL && spec->databases != NULL; query_endpoints(survey))
+	{
+		const char *name = connspec_get_option(spec, "dbname");
+		bool		comes_again = strstr(spec->databases, psprintf("\n%s\n", name)) != NULL;
+		const Endpoint *answer = NULL;
+
+		for (int i = 0; i < count && answer == NULL; i++)
+			answer = permits_next_database(&endpoints->list[i]) ? &endpoints->list[i] : NULL;
+		if (answer == NULL || interrupted())
+			break;
+		if (use_socket && !comes_again && answer->step == STEP_CONNECT && !endpoint_lacks_extension(answer))
+		{
+			const Endpoint *socket = query_via_local_socket(survey);
+
+			if (socket != NULL && !permits_next_database(answer = socket))
+				break;
+		}
+		if (candidate == NULL && !comes_again && !endpoint_lacks_extension(answer))
+			candidate = name;
+		if (!connspec_advance_to_next_database(spec))
+		{
+			spec->databases = NULL;
+			connspec_set_database(spec, candidate != NULL ? candidate : first);
+			if (strcmp(connspec_get_option(spec, "dbname"), name) == 0)
+				break;
+		}
+		endpoints_disconnect_keep_hosts(endpoints);
+		endpoints->count = count;
+	}
+	if (survey->reference == NULL && use_socket)
+		(void) query_via_local_socket(survey);
+	if (survey->reference != NULL)
+		spec->databases = NULL;
 }
 
 /*
@@ -684,21 +740,9 @@ run_survey(Survey *survey, const char *directory)
 	 */
 	for (int round = 0; round < 3; round++)
 	{
-		endpoints_connect_and_query_all(&survey->endpoints, survey->spec, status_sql);
-		survey->reference = find_reference_endpoint(survey);
-		while (should_try_next_database(survey) && !interrupted() &&
-			   connspec_advance_to_next_database(survey->spec))
-		{
-			endpoints_disconnect_keep_hosts(&survey->endpoints);
-			endpoints_connect_and_query_all(&survey->endpoints, survey->spec, status_sql);
-			survey->reference = find_reference_endpoint(survey);
-		}
-		if (survey->reference == NULL && round == 0 && survey->endpoints.list[0].hangs &&
-			add_endpoints_from_members_file(survey, directory))
-			continue;
-		if (survey->reference == NULL && round == 0 && !interrupted())
-			query_via_local_socket(survey);
-		if (survey->reference == NULL && round == 0 && survey->asks_peers &&
+		query_in_each_database(survey, round == 0);
+		if (survey->reference == NULL && round == 0 &&
+			(survey->asks_peers || survey->endpoints.list[0].hangs) &&
 			add_endpoints_from_members_file(survey, directory))
 			continue;
 		if (survey->reference == NULL || interrupted() || !add_discovered_endpoints(survey))
@@ -757,14 +801,13 @@ survey_collect_from_any_member(const CommonOptions *common)
 }
 
 /*
- * Survey the cluster like survey_collect_from_any_member().  While a standby does not stream or has
- * just closed its port, repeat the survey for up to SURVEY_SETTLE_MS.  By then the standby is back,
- * or the leader sees the same problem as we do.
+ * While a standby does not stream or has just closed its port, as after a switchover, repeat the
+ * survey for up to SURVEY_SETTLE_MS.  By then the standby is back, or the leader sees the same
+ * problem as we do.  Returns the last survey, and frees the others.
  */
 Survey *
-survey_collect_settled(const CommonOptions *common)
+survey_settle(Survey *survey)
 {
-	Survey	   *survey = survey_collect_from_any_member(common);
 	int64		since = monotonic_ms();
 
 	while ((survey->not_streaming != NULL || survey->in_transition) &&
@@ -778,6 +821,15 @@ survey_collect_settled(const CommonOptions *common)
 		previous->spec_borrowed = true;
 		survey_free(previous);
 	}
+	return survey;
+}
+
+/* Survey the cluster like survey_collect_from_any_member(), and wait like survey_settle(). */
+Survey *
+survey_collect_settled(const CommonOptions *common)
+{
+	Survey	   *survey = survey_settle(survey_collect_from_any_member(common));
+
 	survey_reevaluate_requiring_streaming(survey);
 	return survey;
 }

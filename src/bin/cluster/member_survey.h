@@ -92,6 +92,7 @@ extern Survey *survey_collect(const CommonOptions *common);
 
 extern Survey *survey_collect_from_any_member(const CommonOptions *common);
 
+extern Survey *survey_settle(Survey *survey);
 extern Survey *survey_collect_settled(const CommonOptions *common);
 
 extern Survey *survey_collect_or_exit(const CommonOptions *common);
@@ -105,6 +106,7 @@ extern void survey_free(Survey *survey);
 /* ---- report_unreachable.c -------------------------------------------------------- */
 
 extern void survey_report_unreachable(const Survey *survey);
+extern void warn_if_own_login_is_rejected(const char *directory, const char *dbname);
 extern void survey_exit_if_unreachable(const Survey *survey);
 extern void survey_report_leaderless(const Survey *survey);
 

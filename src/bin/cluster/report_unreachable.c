@@ -7,6 +7,8 @@
  */
 #include "member_survey.h"
 
+#define LOCAL_RESTART_MS	10000	/* time for a former leader to accept connections again */
+
 /*
  * Return a hint for a server that responds but is not a member.  Its membership is, for example,
  * "none", "misconfigured" or "not preloaded".
@@ -39,11 +41,8 @@ hint_for_unreachable_cluster(const Survey *survey)
 	{
 		const Endpoint *e = &survey->endpoints.list[i];
 
-		if (e->result_count > 0 && (has_sqlstate(e->results[0], "42P01") ||
-									has_sqlstate(e->results[0], "3F000")))
-			return psprintf("The extension is not in database \"%s\". Specify its database with "
-							"-d, or run \"%s init\".", connspec_get_option(survey->spec, "dbname"),
-							progname);
+		if (e->step == STEP_QUERY && endpoint_lacks_extension(e))
+			return endpoint_error_hint(survey->spec, e);
 		if (e->error == NULL)
 			return hint_for_non_member(survey, e);
 		if (chosen == NULL || (e->denied && !chosen->denied))
@@ -97,17 +96,56 @@ survey_exit_if_unreachable(const Survey *survey)
 	exit(EXIT_UNREACHABLE);
 }
 
+/* Return true if the server is stopping or starting, or has closed its port. */
+static bool
+may_be_restarting(const Endpoint *local)
+{
+	return local->error != NULL && !local->hangs && PQstatus(local->conn) != CONNECTION_OK &&
+		(local->step != STEP_CONNECT || !local->denied || strncmp(local->sqlstate, "57P", 3) == 0);
+}
+
 /*
- * Survey the cluster.  Exits if the user interrupts, or with an error message and EXIT_UNREACHABLE
- * if no member responds.
+ * Survey the cluster.  If the server named with -D is restarting, as the former leader does after a
+ * switchover, wait for it.  Exits if the user interrupts, or with an error message and
+ * EXIT_UNREACHABLE if no member responds.
  */
 Survey *
 survey_collect_or_exit(const CommonOptions *common)
 {
 	Survey	   *survey = survey_collect(common);
 
+	for (Retry retry = retry_for(LOCAL_RESTART_MS, 200);
+		 survey->reference == NULL && survey->spec->source == FROM_DIRECTORY &&
+		 may_be_restarting(&survey->endpoints.list[0]) && retry_next(&retry);)
+	{
+		survey_free(survey);
+		survey = survey_collect(common);
+	}
 	survey_exit_if_unreachable(survey);
 	return survey;
+}
+
+/*
+ * Log in to the member in "directory" as "pg_quorum status" will, and warn if it rejects that.  A
+ * member that does not accept connections yet is no reason for a warning.
+ */
+void
+warn_if_own_login_is_rejected(const char *directory, const char *dbname)
+{
+	Endpoints  *endpoints = pg_malloc0(sizeof(Endpoints));
+	const Endpoint *local = &endpoints->list[0];
+	ConnSpec   *spec = connspec_create_from_options(&(CommonOptions) {.directory = directory, .no_prompt = true},
+													endpoints);
+
+	connspec_set_database(spec, dbname);
+	endpoints_connect_and_query_all(endpoints, spec, "SELECT 1");
+	if (local->error != NULL && local->denied && !local->hangs && !may_be_restarting(local))
+	{
+		pg_log_warning("this member rejects the login of \"%s status\": %s", progname, local->error);
+		pg_log_warning_hint("%s", endpoint_error_hint(spec, local));
+	}
+	endpoints_disconnect_and_clear(endpoints);
+	free(endpoints);
 }
 
 /*

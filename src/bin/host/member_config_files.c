@@ -505,25 +505,19 @@ append_exact_match_regex(PQExpBuffer text, const char *name)
 }
 
 /*
- * Return the databases to try when connecting to the member in "directory", one per line, with
- * "postgres" first if it exists.  The server maintains the list (see src/pg/base/database_list_file.c);
- * without it we return just "postgres".
+ * Return the databases to try when connecting to the member in "directory", one per line.  The
+ * server lists the members' database first (see src/pg/base/database_list_file.c).  A database
+ * owner can influence that order, so "postgres" is repeated at the beginning if it exists.  Without
+ * the list we return just "postgres".
  */
 char *
 read_database_list(const char *directory)
 {
 	char	   *names = file_read_text_if_exists(psprintf("%s/pg_quorum/databases", directory));
-	PQExpBuffer list = createPQExpBuffer();
-	char	   *name;
 
-	while (names != NULL && (name = strsep(&names, "\n")) != NULL)
-	{
-		if (name[0] != '\0' && strcmp(name, "postgres") != 0)
-			appendPQExpBuffer(list, "%s\n", name);
-		else if (name[0] != '\0')
-			printfPQExpBuffer(list, "postgres\n%s", pg_strdup(list->data));
-	}
-	return list->len > 0 ? list->data : pg_strdup("postgres\n");
+	if (names == NULL || names[0] == '\0')
+		return pg_strdup("postgres\n");
+	return strstr(names, "\npostgres\n") != NULL ? psprintf("postgres\n%s", names) : names;
 }
 
 /*
@@ -578,6 +572,14 @@ format_member_rules(const char *type, bool proxy, const char *user, const char *
 	return psprintf("%s replication %s %s scram-sha-256\n"
 					"%s %s %s %s scram-sha-256\n", type, hba_quote_name(user), address,
 					type, hba_quote_name(dbname), hba_quote_name(user), address);
+}
+
+/* Return a rule that admits a role with its password.  "address" is NULL if it is unknown. */
+char *
+hba_format_rule(const char *type, const char *dbname, const char *role, const char *address)
+{
+	return psprintf("%s %s %s %s scram-sha-256", type, hba_quote_name(dbname), hba_quote_name(role),
+					address != NULL ? hba_format_address(address) : "ADDRESS");
 }
 
 /* Return the text of a pg_hba.conf, with the rules that the user was already told to add. */

@@ -81,6 +81,9 @@ extern void passfile_write(const char *directory, const char *name, const char *
 
 extern char *read_database_list(const char *directory);
 
+extern char *hba_format_rule(const char *type, const char *dbname, const char *role,
+							 const char *address);
+
 extern bool hba_prepend_member_rules(const char *path, const char *rules);
 extern void hba_reject_members_without_tls(const char *path);
 extern bool hba_allow_members(const char *path, const char *user, const char *dbname,

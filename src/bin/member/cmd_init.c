@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "common/username.h"
+#include "bin/cluster/member_survey.h"
 #include "bin/host/declared_secret.h"
 #include "bin/host/local_server_control.h"
 #include "bin/host/member_keys.h"
@@ -422,7 +423,10 @@ init_running(Setup *setup, const CommonOptions *common)
 	if (setup->server.directory != NULL)
 	{
 		if (!setup->server.sandboxed)
+		{
 			(void) systemd_enable_restart(&setup->server);
+			warn_if_own_login_is_rejected(setup->server.directory, PQdb(conn));
+		}
 		(void) unlink(mark_of(setup));
 	}
 	return print_join_line(conn, setup->server.directory, setup->token_file) ?

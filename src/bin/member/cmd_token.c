@@ -192,6 +192,18 @@ continue_as_secret_owner(CommonOptions common, const char *directory, const char
 	continue_as_directory_owner(&common, token_file);
 }
 
+/* Connect to the spec's database or, if that lacks the extension, to the first one that has it. */
+static void
+connect_to_extension_database(Endpoints *endpoints, ConnSpec *spec)
+{
+	do
+	{
+		endpoints_disconnect_keep_hosts(endpoints);
+		endpoints_connect_and_query_all(endpoints, spec, "SELECT FROM quorum.members LIMIT 0");
+	} while (endpoint_lacks_extension(&endpoints->list[0]) &&
+			 connspec_advance_to_next_database(spec));
+}
+
 /*
  * Entry point of "pg_quorum token".  Returns the exit code.
  */
@@ -222,12 +234,15 @@ cmd_token(int argc, char **argv)
 	if (common.port == NULL && common.dbname == NULL && !spec_check_local_server(&common))
 		return EXIT_UNREACHABLE;
 	common.directory = NULL;	/* connect as the invoking user, not as the replication role */
-	if (directory != NULL && common.host == NULL && common.dbname == NULL)
+	if (directory != NULL && common.host == NULL &&
+		(common.dbname == NULL || (common.port == NULL && !is_connection_string(common.dbname))))
 		(void) server_address(directory, &common.host, &common.port);
 	if (common.dbname == NULL && options_select_sandbox(&(CommonOptions) {0}))
 		common.dbname = SANDBOX_CLUSTER_DATABASE;	/* the token's role has privileges only there */
 	spec = connspec_create_from_options(&common, &endpoints);
-	endpoints_connect_and_query_all(&endpoints, spec, "SELECT 1");
+	if (directory != NULL && common.dbname == NULL)
+		spec->databases = read_database_list(directory);
+	connect_to_extension_database(&endpoints, spec);
 	if (endpoints.list[0].error != NULL)
 	{
 		pg_log_error("could not connect to %s: %s", endpoint_name(&endpoints.list[0]),

@@ -122,7 +122,7 @@ run_restart_command(const CommonOptions *common, RestartMode mode, RestartReques
 					bool yes, bool keep_extension)
 {
 	static const char *const no_changes[] = {"{}", "{}"};
-	Survey	   *survey = survey_collect_or_exit(common);
+	Survey	   *survey = survey_settle(survey_collect_or_exit(common));
 	int			code;
 
 	if (mode == RESTART_SHOW)

@@ -374,7 +374,7 @@ restart_pending_members(const CommonOptions *common, Survey *survey)
 static int
 show_or_change_settings(const CommonOptions *common, Change *change)
 {
-	Survey	   *survey = survey_collect_or_exit(common);
+	Survey	   *survey = survey_settle(survey_collect_or_exit(common));
 	bool		changes = change->settings.count + change->reset_count > 0;
 	MemberValues states;
 	PGconn	   *leader;
