@@ -5,20 +5,21 @@
 #
 # usage, as root: [RELEASES="17 18 15+18"] [ONLY="sql 010"|all|2/4] [ROOTS=directory] test/release/releases.sh
 #	15+18 installs both releases and tests a major upgrade.  SEED and ROUNDS are passed to test 345.
-#	ONLY=2/4 divides all tests into four parts, and runs the second.
+#	ONLY=2/4 divides the tests that can depend on the release into four parts, and runs the second.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 
 releases=${RELEASES:-15 16 17 18 19}
 roots=${ROOTS:-/var/cache/pg_quorum-releases}
-# By default, run the tests that depend most on PostgreSQL's internals.
-only=${ONLY:-sql 010 030 051 080 081 100 160 161 220 240 260 261}
-# A server with assertions also runs the tests of the code that changes its shared state.
-only_with_assertions=
-[ -n "${ONLY:-}" ] || only_with_assertions=$(sed -n 's/^\([0-9]*\)_.*/\1/p' test/t/shared-state | tr '\n' ' ')
-[ "$only" != all ] || only=1/1
+# By default, run test/t/internals, and one program each for logical slots, the archive, the deputy and early sending.
+only=${ONLY:-sql $(sed -n 's/^\([0-9]*\)_.*/\1/p' test/t/internals | tr '\n' ' ')161 220 240 260}
+# These programs test the protocol, the HTTP server or the build, which are the same for all releases.  The gate runs
+# them on the host's release, so none of them may be in test/t/long.
+independent='060 062 064 134 136 139 140 142 171 212 280 284 296 297 301 360 370 380 421 480 481 491'
+[ "$only" != all ] || { only=1/1; independent=; }
 case $only in */*)
-	only=$({ echo sql; find test/t -name '[0-9]*.pl' | sed 's,.*/,,; s,_.*,,' | sort -u; } | split --number="r/$only") || exit 1
+	only=$({ echo sql; find test/t -name '[0-9]*.pl' | sed 's,.*/,,; s,_.*,,' | sort -u; } |
+		grep -vxF "$(echo "$independent" | tr ' ' '\n')" | split --number="r/$only") || exit 1
 	only=$(echo "$only" | tr '\n' ' ') ;;
 esac
 # No Debian release has PostgreSQL 16.  It is built from this repository, with assertions.  If the repository is
@@ -296,7 +297,7 @@ test_release()
 test_16()
 {
 	if is_installed 16 || ! command -v micromamba >/dev/null || timeout 30 git ls-remote "$postgres" REL_16_STABLE >/dev/null 2>&1; then
-		test_release 16 "$only $only_with_assertions"
+		test_release 16 "$only"
 	else
 		echo "PostgreSQL 16: $postgres is unreachable, so this run has no assertions"
 		test_conda 16 "$only"
