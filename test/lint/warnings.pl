@@ -36,7 +36,7 @@ sub is_named
 for my $path (glob 'src/*/*.c src/*/*/*.c')
 {
 	my $source = text_of($path);
-	while ($source =~ /pg_log_warning\(($strings)|\bWARNING,\s*(?:\(errcode\([^"]*?)?\(?errmsg\w*\(($strings)/g)
+	while ($source =~ /pg_log_warning\(($strings)|\bWARNING,\s*(?:[^";]*?errmsg\w*\()?($strings)/g)
 	{
 		my $line = 1 + (substr($source, 0, $-[0]) =~ tr/\n//);
 		my $text = join('', ($1 // $2) =~ /"((?:[^"\\]|\\.)*)"/g) =~ s/^quorum: //r;
