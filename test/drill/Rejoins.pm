@@ -43,21 +43,32 @@ sub measure
 	my %seconds;
 
 	$self->{workload}->start_pgbench($leader);
+	my $lsn = $self->{servers}->query($leader, 'SELECT pg_current_wal_flush_lsn()');
+	my $restarted_at = time();
+	my %is_reached = (
+		%$self{qw(survives healthy)},
+		acknowledges => sub {
+			$self->{servers}->query($leader, "SELECT count(*) FROM pg_stat_replication WHERE flush_lsn >= '$lsn'") == 2;
+		});
 	$self->{restart}->($killed);
-	for my $state (qw(survives healthy))
-	{
-		$self->{servers}->wait_for(
-			$limit_s,
-			"state \"$state\"",
-			sub { $self->{$state}->($leader) },
-			sub { QuorumNodes::reap(); sleep 0.1 });
-		$seconds{$state} = time() - $self->{killed_at};
-	}
+	$self->{servers}->wait_for(
+		$limit_s,
+		'the killed server has rejoined',
+		sub {
+			# The last test starts several programs, which would slow down the rejoin.
+			for my $state (grep { !$seconds{$_} } qw(acknowledges survives), $seconds{acknowledges} ? 'healthy' : ())
+			{
+				next if !$is_reached{$state}->($leader);
+				$seconds{$state} = time() - ($state eq 'acknowledges' ? $restarted_at : $self->{killed_at});
+			}
+			return keys %seconds == 3;
+		},
+		sub { QuorumNodes::reap(); sleep 0.1 });
 	$self->{workload}->stop_pgbench;
 	my $outcome = -e "$killed->{dir}/backup_label.old" ? 'with' : 'without';
 	push @{ $self->{times}{$outcome} }, \%seconds;
-	printf "  rejoin %s a rewind: survives a failure after %.1f s, healthy after %.1f s\n", $outcome,
-	  @seconds{qw(survives healthy)};
+	printf "  rejoin %s a rewind: acknowledges %.1f s after its restart; survives a failure after %.1f s, "
+	  . "healthy after %.1f s\n", $outcome, @seconds{qw(acknowledges survives healthy)};
 	return;
 }
 
@@ -100,6 +111,42 @@ sub kill_replicated
 	return;
 }
 
+# Update pgbench's accounts until that has written $megabytes of WAL, and let the standbys replay it.
+sub write_wal
+{
+	my ($self, $leader, $megabytes) = @_;
+	my $servers = $self->{servers};
+	my $begin = $servers->query($leader, 'SELECT pg_current_wal_lsn()');
+	my $accounts = $servers->query($leader, 'SELECT max(aid) FROM pgbench_accounts');
+	my $first = 0;
+
+	while ($servers->query($leader, "SELECT pg_current_wal_lsn() - '$begin'") < $megabytes * 2**20)
+	{
+		$servers->query($leader,
+			"UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid > $first AND aid <= $first + 20000");
+		$first = ($first + 20_000) % $accounts;
+	}
+	my $end = $servers->query($leader, 'SELECT pg_current_wal_flush_lsn()');
+	$servers->wait_for(
+		$limit_s,
+		'the standbys have replayed that WAL',
+		sub { $servers->query($leader, "SELECT count(*) FROM pg_stat_replication WHERE replay_lsn >= '$end'") == 2 });
+	QuorumNodes::run_or_die('sync', '-f', $leader->{dir});
+	return;
+}
+
+# Measure a rewind with $megabytes of WAL since the last checkpoint.
+sub measure_rewind
+{
+	my ($self, $leader, $megabytes) = @_;
+
+	$self->{prepare}->($leader);
+	$self->write_wal($leader, $megabytes);
+	$self->{workload}->gap_after($leader, sub { $self->kill_diverged($leader) });
+	$self->measure($leader);
+	return;
+}
+
 # Try to get $count measurements of each outcome.  The gaps of these kills are not representative, and are dropped.
 sub complete
 {
@@ -122,10 +169,13 @@ sub complete
 sub results
 {
 	my ($self) = @_;
-	my %words = (survives => 'survives another failure', healthy => 'has three working members');
+	my %words = (
+		survives => 'survives another failure',
+		healthy => 'has three working members',
+		acknowledges => 'acknowledges on the killed server (since its restart)');
 	my @results;
 
-	for my $state (qw(survives healthy))
+	for my $state (qw(survives healthy acknowledges))
 	{
 		push @results, [ "$self->{name} $words{$state}, $_ a rewind", [ map { $_->{$state} } @{ $self->{times}{$_} } ] ]
 		  for qw(without with);

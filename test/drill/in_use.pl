@@ -8,12 +8,14 @@
 # round takes one measurement of each series, so that a change in the speed of the machine affects all
 # of them.  Patroni runs afterwards, because its processes use the processors even when idle.
 #
+# With --rewind, each round instead kills a diverged leader that has written so much WAL since its checkpoint.
+#
 # With a memory limit, pgbench runs for longer and is the only load.  There is no plain promotion then,
 # so that the disk holds four copies of the data at most.  docs/internals/measuring.md describes the
 # output.
 #
 # usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--memory MB]
-#	[--load SECONDS] [--minutes N] [--prepare] [--archive] [--no-patroni] [--keep] [SERIES...]
+#	[--load SECONDS] [--minutes N] [--rewind MB] [--prepare] [--archive] [--no-patroni] [--keep] [SERIES...]
 use strict;
 use warnings;
 use FindBin ();
@@ -36,10 +38,10 @@ my $full_scale = 68;    # pgbench scale for a database of 1 GB
 my %option = (rounds => 10, scale => $full_scale, patroni => 1);
 Getopt::Long::GetOptions(
 	\%option, 'bindir=s', 'root=s', 'writer=s', 'rounds=i', 'scale=i', 'memory=i', 'load=f',
-	'minutes=f', 'prepare', 'archive', 'patroni!', 'keep')
-  and not grep { defined && $_ <= 0 } @option{qw(rounds scale memory load minutes)}
+	'minutes=f', 'rewind=i', 'prepare', 'archive', 'patroni!', 'keep')
+  and not grep { defined && $_ <= 0 } @option{qw(rounds scale memory load minutes rewind)}
   or die "usage: in_use.pl --bindir DIR --root DIR --writer FILE [--rounds N] [--scale N] [--memory MB]\n"
-  . "\t[--load SECONDS] [--minutes N] [--prepare] [--archive] [--no-patroni] [--keep] [SERIES...]\n";
+  . "\t[--load SECONDS] [--minutes N] [--rewind MB] [--prepare] [--archive] [--no-patroni] [--keep] [SERIES...]\n";
 $option{load} //= $option{memory} ? 20 : 0.5;
 
 my @available = (qw(kill switchover), $option{memory} ? () : qw(no_backlog no_recycled plain plain_no_recycled));
@@ -177,6 +179,13 @@ sub run_rounds
 	my $round = 0;
 
 	printf "%s is ready after %d s\n", $rejoins->{name}, $begin - $started_at;
+	push @rejoins, $rejoins;
+	if ($option{rewind})
+	{
+		$rejoins->measure_rewind($rejoins->{workload}->leader // ($rejoins->{servers}->nodes)[0], $option{rewind})
+		  for 1 .. $option{rounds};
+		return;
+	}
 	while ($round < $option{rounds})
 	{
 		$measure->($_) for @names;
@@ -186,7 +195,6 @@ sub run_rounds
 		  && time() + 1.5 * (time() - $begin) / $round > $started_at + 60 * $option{minutes} * $share;
 	}
 	$rejoins->complete(ceil($round / 5));
-	push @rejoins, $rejoins;
 	printf "memory in use: %s MB\n", join ', ', map { $memory->used_mb($_) } $rejoins->{servers}->nodes if $memory;
 	return;
 }
@@ -284,7 +292,7 @@ sub run_quorum_and_plain
 	my $cluster = QuorumNodes->new(%options, extension => 1, count => 3, prefix => 'quorum');
 	my $workload = Workload->new($cluster, $writer, $option{load});
 	my $leader = $cluster->create;
-	my $plain = (grep { /^plain/ } @selected) ? PlainPromotion->new(%options) : undef;
+	my $plain = (!$option{rewind} && grep { /^plain/ } @selected) ? PlainPromotion->new(%options) : undef;
 	my $rejoins = Rejoins->new(
 		name => 'pg_quorum',
 		servers => $cluster,

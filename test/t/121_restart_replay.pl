@@ -1,11 +1,13 @@
 # A restarted member votes and acknowledges as soon as it has verified its WAL, but cannot lead before
-# it has replayed it.  In any doubt it waits for replay (rules P13, P14 and W16).
+# it has replayed it.  In any doubt it waits for replay (rules P13, P14, W16 and W17).
 
 use QuorumTest;
 use FindBin ();
 use lib "$FindBin::RealBin/../fault";
 use QuorumBacklog;
 use QuorumPreload;
+use QuorumState ();
+use QuorumWalDamage ();
 use TorturePower;
 
 my ($segment, $page) = (2**20, 8192);
@@ -279,6 +281,52 @@ like(restart_held(), qr/ends before the newest timeline/, 'a timeline without a 
 release_replay($slow);
 is_on_all_members($cluster, 'the former leader has every row');
 
+# ---- a former leader that has diverged ----
+
+# Kill the leader $slow after it has written discarded changes to its files.  Call $prepare first.
+sub diverge
+{
+	my ($prepare) = @_;
+
+	$cluster->let_lead($slow);
+	write_since_restartpoint();
+	$prepare->() if $prepare;
+	my @writers = $cluster->write_alone($slow, 'UPDATE filled SET kept = false');
+	$cluster->kill_all($slow);
+	commit_row($cluster, $leader = $cluster->wait_for_leader(not => $slow));
+	return;
+}
+
+# With one row on each page, the table is larger than shared_buffers.
+$leader->safe_psql('postgres',
+	"CREATE TABLE filled WITH (fillfactor = 10) AS SELECT true AS kept, repeat('x', 500) FROM generate_series(1, 3000)"
+);
+my $rewind_verdict = qr/must be rewound|after it has replayed its local WAL/;
+diverge();
+restart_held();
+like(log_until($rewind_verdict), qr/must be rewound/, 'a diverged leader requests its rewind before its replay');
+release_replay($slow);
+is_on_all_members($cluster, '... and then has every row');
+like(
+	log_until(qr/this member was \w+ from/),
+	qr/was rewound from.*discarded 1 unconfirmed commit/,
+	'... without a clone');
+is($slow->safe_psql('postgres', "SELECT count(*) FROM filled WHERE kept AND xmax = '0'"),
+	3000, '... and without the changes that only its files had');
+
+# A standby's restartpoint, or a crash at the end of a checkpoint, leaves such a control file.
+my $control;
+diverge(sub { $control = slurp_file("$directory/global/pg_control"); $slow->safe_psql('postgres', 'CHECKPOINT') });
+unlink "$directory/global/pg_control";
+append_to_file("$directory/global/pg_control", $control);
+restart_held();
+like(
+	log_until($rewind_verdict),
+	qr/after it has replayed its local WAL/,
+	'a member whose files may precede the last checkpoint replays first');
+release_replay($slow);
+is_on_all_members($cluster, '... and is rewound then');
+
 # ---- a torn page hides a record that the next leader lacks ----
 
 # Background WAL on a later page would make the member wait for replay.
@@ -318,5 +366,26 @@ $cluster->wait_for_followers;
 unlike(log_until($verdict), qr/consistent recovery state reached/, '... and acknowledges before it is consistent');
 release_replay($slow);
 is_on_all_members($cluster, 'the rewound member has every row');
+
+# ---- a leader that has lost a commit without noticing ----
+
+$cluster->let_lead($old);
+write_since_restartpoint();
+$cluster->kill_all($other);
+my @place = split /\|/,
+  $old->safe_psql('postgres', "SELECT * FROM pg_walfile_name_offset('0/0'::pg_lsn + @{[ emit(5 * $page) - $page ]})");
+my $confirmed = lsn_number(commit_row($cluster, $old));
+$cluster->wait_until('the saved position', sub { QuorumState::of($slow)->{confirmed_lsn} >= $confirmed });
+$cluster->kill_all($_) for $slow, $old;
+QuorumWalDamage::apply($old->data_dir . "/pg_wal/$place[0]", $place[1], 'zeroed');
+forget_acknowledgements($old);
+$cluster->start($_) for $old, $other;
+$cluster->wait_for_leader;
+restart_held();
+like(
+	log_until(qr/keeps its data|$rewind_verdict/),
+	qr/keeps its data/,
+	'a member keeps commits that a quorum had, also before its replay');
+$cluster->kill_all($slow);
 
 done_testing();

@@ -1,5 +1,5 @@
 # A rewound or cloned member acknowledges during its replay, as soon as it has the WAL that its data need.  No commit
-# is lost if the leader fails meanwhile, or if the replay fails (rule W16).
+# is lost if the leader fails meanwhile, or if the replay fails (rules W16 and W17).
 
 use QuorumTest;
 use QuorumBacklog;
@@ -54,8 +54,11 @@ sub log_until
 # Hold the next startup process of the running $node at this LSN.  The current one must be able to stop.
 sub hold_next_replay
 {
-	append_to_file($node->data_dir . '/hold_replay', join ' ', $_[0], ($cluster->process($node, qr/startup/))[0]);
+	my $file = $node->data_dir . '/hold_replay';
+
+	append_to_file("$file.new", join ' ', $_[0], ($cluster->process($node, qr/startup/))[0]);
 	$offset = $cluster->log_size($node);
+	rename("$file.new", $file) or die "$file: $!\n";
 	return;
 }
 
@@ -65,11 +68,9 @@ sub allow_rewind
 	return;
 }
 
-# Let the leader diverge and become $node.  Call $prepare, and rewind $node with its replay held.  Returns its log.
-sub rewind_held
+# Let the leader diverge, kill it, and make it $node.  Returns an LSN between its last checkpoint and the fork point.
+sub diverge
 {
-	my ($prepare) = @_;
-
 	$cluster->wait_for_health;
 	$node = $cluster->leader;
 	$node->safe_psql('postgres', 'CHECKPOINT');
@@ -81,6 +82,14 @@ sub rewind_held
 	$leader = $cluster->wait_for_leader(not => $node);
 	($other) = grep { $_ != $node && $_ != $leader } $cluster->nodes;
 	commit_row($cluster, $leader);
+	return $held;
+}
+
+# Let the leader diverge and become $node.  Call $prepare, and rewind $node with its replay held.  Returns its log.
+sub rewind_held
+{
+	my ($prepare) = @_;
+	my $held = diverge();
 
 	allow_rewind('off');
 	$offset = $cluster->log_size($node);
@@ -240,6 +249,25 @@ like(
 release_replay($node);
 $cluster->start($leader);
 is_on_all_members($cluster, '... and is cloned');
+
+# ---- the leader fails before a rewind that would have skipped the first replay ----
+
+my $held = diverge();
+append_to_file($node->data_dir . '/hold_replay', $held);
+$offset = $cluster->log_size($node);
+$cluster->start_without_waiting($node);
+log_until(qr/must be rewound/);
+$cluster->wait_for_replay($other);
+$cluster->kill_all($leader);
+hold_next_replay($held);
+like(
+	log_until(qr/was not rewound.*(?:must be rewound|after it has replayed its local WAL)/s),
+	qr/was not rewound.*after it has replayed its local WAL/s,
+	'after a failed attempt, the member replays before its next rewind');
+release_replay($node);
+like(log_until(qr/this member was \w+ from/), qr/was rewound from/, '... which succeeds');
+$cluster->start($leader);
+is_on_all_members($cluster, '... and has every row');
 
 # ---- a replay that is known to be at risk ----
 

@@ -94,6 +94,20 @@ journal_may_be_on_disk(const PgqJournal *journal)
 	return !pgq_journal_read(&found) || found.requested_at == journal->requested_at;
 }
 
+/* Return the end of the replayed WAL, or of the diverged WAL whose replay is skipped (rule W17). */
+static QuorumWalPos
+end_of_local_wal(void)
+{
+	QuorumWalPos replayed = {0, InvalidXLogRecPtr};
+	QuorumWalPos diverged;
+
+	replayed.lsn = GetXLogReplayRecPtr(&replayed.tli);
+	SpinLockAcquire(&pgq_shared->stream_mutex);
+	diverged = pgq_shared->stream.diverged_end;
+	SpinLockRelease(&pgq_shared->stream_mutex);
+	return diverged.lsn > replayed.lsn ? diverged : replayed;
+}
+
 /*
  * Request a rewind or clone from "source", the leader of "term": write the rejoin journal and
  * restart in place.  Called by the quorum worker after the member's "recovering" flag is durable.
@@ -147,7 +161,7 @@ pgq_rejoin_restart_for_rewind_or_clone(const QuorumMember *source, QuorumTerm te
 	strlcpy(journal.source_name, source->name, sizeof(journal.source_name));
 	strlcpy(journal.source_host, source->host, sizeof(journal.source_host));
 	journal.source_port = source->pg_port;
-	journal.end.lsn = GetXLogReplayRecPtr(&journal.end.tli);
+	journal.end = end_of_local_wal();
 	set_rewind_flag(true);
 	if (!pgq_journal_write(&journal) && !journal_may_be_on_disk(&journal))
 	{

@@ -76,6 +76,9 @@ extern void pgq_stream_conn_close(void);
  */
 extern const char *pgq_stream_misfit(const PgqTimelines *history, QuorumTerm term);
 
+extern bool pgq_stream_report_divergence_before_replay(const PgqTimelines *history, QuorumTerm term,
+													   QuorumWalPos end);
+
 extern bool pgq_stream_keep_confirmed_wal(const PgqTimelines *history, QuorumTerm term,
 										  QuorumWalPos end);
 

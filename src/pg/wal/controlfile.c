@@ -1,13 +1,17 @@
 /*
  * controlfile.c
- *	  Read pg_control.
+ *	  Read pg_control, and advance its minimum recovery point.
  *
- * These functions read the file without taking ControlFileLock, so they work in any process,
+ * The functions that read the file do not take ControlFileLock, so they work in any process,
  * including the postmaster, and for any data directory.
  */
 #include "postgres.h"
 
+#include "access/xlog.h"
 #include "common/controldata_utils.h"
+#include "miscadmin.h"
+#include "storage/lwlock.h"
+#include "storage/shmem.h"
 
 #include "controlfile.h"
 
@@ -38,4 +42,27 @@ pgq_controlfile_is_clean_shutdown(const char *datadir)
 
 	return pgq_controlfile_read(datadir, &control) &&
 		(control.state == DB_SHUTDOWNED || control.state == DB_SHUTDOWNED_IN_RECOVERY);
+}
+
+/*
+ * Durably advance minRecoveryPoint to the end of flushed WAL that has not been replayed yet, as its
+ * replay would.  Returns false if the server's copy of pg_control in shared memory is not found.
+ */
+bool
+pgq_controlfile_advance_min_recovery_point(TimeLineID tli, XLogRecPtr lsn)
+{
+	bool		found;
+	ControlFileData *control = ShmemInitStruct("Control File", sizeof(ControlFileData), &found);
+
+	if (!found || control->system_identifier != GetSystemIdentifier())
+		return false;
+	LWLockAcquire(ControlFileLock, LW_EXCLUSIVE);
+	if (control->minRecoveryPoint < lsn)
+	{
+		control->minRecoveryPoint = lsn;
+		control->minRecoveryPointTLI = tli;
+		update_controlfile(DataDir, control, true);
+	}
+	LWLockRelease(ControlFileLock);
+	return true;
 }

@@ -1,6 +1,6 @@
 /*
  * controlfile.h
- *	  Read pg_control.
+ *	  Read pg_control, and advance its minimum recovery point.
  */
 #ifndef PGQ_CONTROLFILE_H
 #define PGQ_CONTROLFILE_H
@@ -12,5 +12,7 @@
 extern bool pgq_controlfile_read(const char *datadir, ControlFileData *control);
 
 extern bool pgq_controlfile_is_clean_shutdown(const char *datadir);
+
+extern bool pgq_controlfile_advance_min_recovery_point(TimeLineID tli, XLogRecPtr lsn);
 
 #endif							/* PGQ_CONTROLFILE_H */

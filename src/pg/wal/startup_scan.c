@@ -39,6 +39,7 @@ typedef struct Scan
 	bool		read_failed;	/* an existing file could not be read, or is truncated */
 	XLogRecPtr	backup_start;	/* valid if the data were copied, and are not consistent yet */
 	QuorumWalPos backup_end;	/* where they become consistent; zero if that is not known */
+	XLogRecPtr	last_checkpoint;	/* start of the last checkpoint record that was read */
 	bool		copies_database;	/* a record copies a database file by file */
 } Scan;
 
@@ -98,6 +99,9 @@ read_records(XLogReaderState *reader, const PgqTimelines *history, QuorumWalPos 
 			end->tli = ((xl_end_of_recovery *) XLogRecGetData(reader))->ThisTimeLineID;
 		else if (XLogRecGetRmid(reader) == RM_XLOG_ID && info == XLOG_CHECKPOINT_SHUTDOWN)
 			end->tli = ((CheckPoint *) XLogRecGetData(reader))->ThisTimeLineID;
+		if (XLogRecGetRmid(reader) == RM_XLOG_ID &&
+			(info == XLOG_CHECKPOINT_SHUTDOWN || info == XLOG_CHECKPOINT_ONLINE))
+			scan->last_checkpoint = reader->ReadRecPtr;
 		end->lsn = reader->EndRecPtr;
 		if (scan->backup_start != InvalidXLogRecPtr)
 			note_record_of_copy(reader, *end);
@@ -175,19 +179,17 @@ check_end(XLogReaderState *reader, QuorumWalPos end, const ControlFileData *cont
 }
 
 /*
- * Verify the WAL from the last restartpoint on, and set *end to the end of its last valid record.
- * Returns NULL on success.  Otherwise returns the reason why only recovery can find the end.
- *
- * If the data were copied, *needed receives the position at which they become consistent, which may
- * be after *end.  It is zero if they have been consistent since.
+ * Verify the WAL from the last restartpoint on, and fill in *result.  Returns NULL on success.
+ * Otherwise returns the reason why only recovery can find the end of the WAL.
  *
  * Redo must have begun.  Before that, PostgreSQL has not copied a backup label into pg_control, nor
  * checked that the checkpoint and minRecoveryPoint are in the history of its target timeline.
  */
 const char *
-pgq_startup_scan(QuorumWalPos *end, QuorumWalPos *needed)
+pgq_startup_scan(PgqScanResult *result)
 {
 	static PgqTimelines history;
+	QuorumWalPos *end = &result->end;
 	Scan		scan = {.pages = {&history, 0, -1, 0}};
 	ControlFileData control;
 	XLogReaderState *reader;
@@ -216,7 +218,8 @@ pgq_startup_scan(QuorumWalPos *end, QuorumWalPos *needed)
 	reader->system_identifier = GetSystemIdentifier();
 	read_records(reader, &history, end);
 	doubt = check_end(reader, *end, &control);
-	*needed = scan.backup_end;
+	result->needed = scan.backup_end;
+	result->later_checkpoint = scan.last_checkpoint > control.checkPoint;
 	XLogReaderFree(reader);
 	pgq_walread_close(&scan.pages);
 	return doubt;

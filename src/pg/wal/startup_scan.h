@@ -9,6 +9,14 @@
 
 #include "core/quorum_types.h"
 
-extern const char *pgq_startup_scan(QuorumWalPos *end, QuorumWalPos *needed);
+typedef struct PgqScanResult
+{
+	QuorumWalPos end;			/* end of the last valid record */
+	QuorumWalPos needed;		/* Where copied data become consistent, which may be after "end".
+								 * Zero if they have been consistent since the copy. */
+	bool		later_checkpoint;	/* the WAL has a later checkpoint than pg_control names */
+} PgqScanResult;
+
+extern const char *pgq_startup_scan(PgqScanResult *result);
 
 #endif							/* PGQ_STARTUP_SCAN_H */
