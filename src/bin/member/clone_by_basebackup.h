@@ -54,7 +54,7 @@ typedef struct Clone
 								 * full */
 	bool		restored;		/* --restored: a backup tool has filled the data directory */
 	bool		stays_running;	/* a failed join must not stop the server */
-	bool		is_unused[CONFIG_FILES];	/* the source ignores that file in its data directory */
+	bool		is_unused[CONFIG_FILES];	/* the source starts from another file */
 	const char *listen_addresses;	/* the leader's, translated to this host; NULL if impossible */
 	Settings	leader_settings;	/* the leader's values of settings that all members must
 									 * share */
@@ -91,6 +91,7 @@ extern bool leader_config_check(const Clone *clone, PGconn *conn, Settings *inhe
 extern bool leader_config_write_settings(const Clone *clone, Settings *settings);
 extern void leader_config_print_differences(const Clone *clone);
 extern const char *leader_config_rules(const char *source);
+extern bool clone_requires_included_file(const char *directive);
 extern bool clone_config_sets(const Clone *clone, const char *name);
 
 /* ---- join_tls_files.c ---- */

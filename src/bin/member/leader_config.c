@@ -251,6 +251,13 @@ compare_names(const struct dirent **one, const struct dirent **other)
 	return strcmp((*one)->d_name, (*other)->d_name);
 }
 
+/* Return true if a line that begins with this word, in any configuration file, needs its file. */
+bool
+clone_requires_included_file(const char *directive)
+{
+	return matches("include|include_dir", directive);
+}
+
 /* Read the files that an include directive names. */
 static void
 read_included(const Clone *clone, const char *directive, const char *path, int depth,
@@ -263,7 +270,7 @@ read_included(const Clone *clone, const char *directive, const char *path, int d
 		host->inherits = true;
 	else if (!file_permits(path, R_OK))
 	{
-		if (!matches("include_if_exists", directive))
+		if (clone_requires_included_file(directive))
 			host->missing = path;
 		return;
 	}
@@ -503,6 +510,8 @@ static bool
 write_inherited_file(const Clone *clone)
 {
 	const char *path = server_config_file(&clone->server);
+	const char *copied = path_is_prefix_of_path(clone->server.directory, path) ? path :
+		resolve_in_directory(clone->server.directory, config_file_names[MAIN_FILE]);
 	const char *inherited = conf_inherited_path(&clone->server);
 	const HostConfig *host = read_host_config(clone, true, false);
 	const char *data = settings_get(&host->effective, "data_directory");
@@ -511,12 +520,12 @@ write_inherited_file(const Clone *clone)
 	bool		is_beside = is_same_directory(parent_directory(path), parent_directory(inherited));
 	bool		is_intact_copy;
 
-	if (path_is_prefix_of_path(clone->server.directory, path) &&
+	if (file_exists(copied) &&
 		(host->missing != NULL ||
 		 (data != NULL && !is_same_directory(data, clone->server.directory))))
 	{
 		printf("the copied postgresql.conf is not used, because it names %s\n", host->missing ? host->missing : data);
-		clone_set_aside_file(path);
+		clone_set_aside_file(copied);
 		host = read_host_config(clone, true, false);
 	}
 	is_intact_copy = is_copied(clone) && host->text->len > 0 && !host->inherits;

@@ -81,14 +81,19 @@ missing_rules(const char *text, const char *present)
 	return result->data;
 }
 
-/* Return true if this host has each @file and included file that "text" would need at "path". */
+/*
+ * Return true if this host has each @file and included file that "text" would need at "path".  That
+ * of an include_if_exists is needed only if its name is among the paths in "used", one per line.
+ */
 static bool
-has_referenced_files(const char *text, const char *path)
+has_referenced_files(const char *text, const char *path, const char *used)
 {
 	for (const char *rule; (rule = next_rule(&text)) != NULL;)
 	{
 		const char *at = config_hba_canonical_rule(rule);
-		bool		includes = strncmp(at, "include", 7) == 0 && strstr(at, "/pg_quorum.hba") == NULL;
+		const char *directive = pnstrdup(at, strcspn(at, " "));
+		bool		is_optional = strcmp(directive, "include_if_exists") == 0;
+		bool		includes = is_optional || clone_requires_included_file(directive);
 
 		for (bool quoted = false; *at != '\0'; at++)
 		{
@@ -98,7 +103,9 @@ has_referenced_files(const char *text, const char *path)
 			if (quoted || strchr(" ,", *at) == NULL || (at[1] != '@' && !includes))
 				continue;
 			name = *name == '"' ? pnstrdup(name + 1, strcspn(name + 1, "\"")) : pnstrdup(name, strcspn(name, " ,"));
-			if (!file_permits(resolve_in_directory(parent_directory(path), name), R_OK))
+			name = resolve_in_directory(parent_directory(path), name);
+			if (!file_permits(name, R_OK) &&
+				(!is_optional || strstr(used, psprintf("%s\n", last_dir_separator(name))) != NULL))
 				return false;
 		}
 	}
@@ -167,14 +174,14 @@ leader_rules_write(const Clone *clone, ConfigFile file, const char *path)
 	const char *expanded = leader_config_rules(file == HBA_FILE ? "hba" : "ident");
 	const char *written =
 		config_join_continued_lines(leader_config_rules(file == HBA_FILE ? "raw hba" : "raw ident"));
-	const char *wanted = written[0] != '\0' && has_referenced_files(written, path) ? written :
-		expanded;
+	const char *wanted = written[0] != '\0' &&
+		has_referenced_files(written, path, leader_config_rules("included file")) ? written : expanded;
 	const char *text = file_read_text_if_exists(path);
 	bool		is_standby = clone_is_existing_standby(clone);
 	bool		is_copy = !is_standby && path_is_prefix_of_path(clone->server.directory, path);
 	const char *changed = NULL;
 
-	if (text != NULL && is_copy && expanded[0] != '\0' && !has_referenced_files(text, path))
+	if (text != NULL && is_copy && expanded[0] != '\0' && !has_referenced_files(text, path, ""))
 	{
 		printf("the copied %s needs files that this host lacks\n", config_file_names[file]);
 		clone_set_aside_file(path);

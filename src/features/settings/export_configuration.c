@@ -95,7 +95,7 @@ expanded_line(const TokenizedAuthLine *line)
 
 /*
  * Emit the lines in "text", a part of the pg_hba.conf or pg_ident.conf at "path", with included
- * files resolved.  Raises an error for a rule with which no server would start.
+ * files resolved and named.  Raises an error for a rule with which no server would start.
  */
 static void
 emit_auth_lines(FunctionCallInfo fcinfo, const char *path, char *text, bool is_hba)
@@ -118,6 +118,8 @@ emit_auth_lines(FunctionCallInfo fcinfo, const char *path, char *text, bool is_h
 		TokenizedAuthLine *line = lfirst(cell);
 		bool		leaves_directory = strstr(line->raw_line, "@/") || strstr(line->raw_line, "@..");
 
+		if (strcmp(file_of_line(line, path), path) != 0)
+			emit(fcinfo, "included file", NULL, file_of_line(line, path), NULL);
 		if (line->err_msg == NULL && (!is_hba || parse_hba_line(line, DEBUG3) != NULL))
 			emit(fcinfo, is_hba ? "hba" : "ident", NULL, expanded_line(line),
 				 leaves_directory ? NULL : file_of_line(line, path));
