@@ -90,16 +90,9 @@ cmd_replace(int argc, char **argv)
 	AdminOptions admin = {0};
 	const Option options[] = {CHANGE_OPTIONS(&admin), END_OF_OPTIONS};
 
-	for (int i = 2; i < argc; i++)
-	{
-		if (strncmp(argv[i], "--address", strlen("--address")) != 0 || argv[1][0] == '-')
-			continue;
-
-		/* The name of the old member goes, the rest is for join. */
-		admin.argument = argv[1];
-		argv[1] = argv[0];
-		return cmd_join_optionally_replacing_member(admin.argument, argc - 1, argv + 1);
-	}
+	for (int i = 1; i < argc; i++)
+		if (strncmp(argv[i], "--address", strlen("--address")) == 0)
+			return cmd_join_optionally_replacing_member(true, argc, argv);
 	read_options(argc, argv, options, replace_help, 1);
 	admin.argument = admin_require_member_argument(argc, argv);
 	if (!remove_member(&admin))

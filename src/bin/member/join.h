@@ -71,6 +71,7 @@ extern bool join_check_leader_can_be_copied(const Survey *survey);
 extern int	join_list_clone_sources(const Join *join, const Survey *survey, const Member **sources);
 
 extern bool join_has_same_address(const Join *join, const Member *member);
+extern bool join_has_added(const Join *join, const Member *member);
 extern bool member_is_pending_invitation(const Member *member);
 
 #endif							/* PGQ_JOIN_H */
