@@ -5,7 +5,7 @@
  * The library supplies some settings in memory only: the primary to stream from, the certificate,
  * the replay delay, and the limits that recovery requires.  We write their equivalents to
  * postgresql.auto.conf, where the cluster-wide settings already are.  postgresql.conf belongs to
- * the user, so a value there is overridden, never edited.
+ * the user, so a line that the user wrote there is overridden, never edited.
  *
  * All relative paths are in the data directory.  I/O errors terminate the program.
  */
@@ -13,19 +13,23 @@
 
 #include <unistd.h>
 
+#include "bin/base/config_syntax.h"
 #include "bin/cluster/client_config_formats.h"
 #include "bin/host/member_keys.h"
 #include "bin/host/setup.h"
 #include "catalog/pg_control.h"
 #include "common/controldata_utils.h"
+#include "common/string.h"
 #include "net/messages_matched_by_cli.h"
 
 /* Copies of files in the key directory that the plain server still needs. */
-#define SERVER_CERTIFICATE	"server.pem"
 #define STANDBY_PASSFILE	"standby.pgpass"
 #define STANDBY_ROOT_CERT	"standby_root.crt"
 
 #define LIBRARIES_SETTING	"shared_preload_libraries"
+
+/* Debian's pg_upgradecluster copies a key and a certificate only if they have these names. */
+static const char *const tls_files[] = {PGQ_DEFAULT_KEY_FILE, PGQ_DEFAULT_CERT_FILE};
 
 static bool
 uses_cluster_certificate(const Uninstall *uninstall)
@@ -34,14 +38,24 @@ uses_cluster_certificate(const Uninstall *uninstall)
 		file_exists(PGQ_KEY_DIR_SERVER_PEM);
 }
 
+/* Return the part of the cluster's certificate file that belongs into tls_files[index]. */
+static const char *
+tls_file_text(size_t index)
+{
+	const char *text = file_read_text_if_exists(PGQ_KEY_DIR_SERVER_PEM);
+	const char *key = strstr(text, "-----BEGIN PRIVATE KEY");
+
+	if (key == NULL)
+		pg_fatal("file \"%s\" has no private key", PGQ_KEY_DIR_SERVER_PEM);
+	return index == 0 ? key : pnstrdup(text, key - text);
+}
+
 /*
  * Check that the configuration can be rewritten.  Logs an error and returns false if not.
  */
 bool
 plain_config_check(const Uninstall *uninstall)
 {
-	const char *certificate = file_read_if_possible(SERVER_CERTIFICATE);
-
 	if (server_setting(&uninstall->server, "hba_file") == NULL)
 		return refuse("the configuration files of this server cannot be read",
 					  "Correct the errors that pg_file_settings shows.");
@@ -50,11 +64,11 @@ plain_config_check(const Uninstall *uninstall)
 							  " WHERE name = '" LIBRARIES_SETTING "'")))
 		return refuse(LIBRARIES_SETTING " is set on the command line of the server",
 					  "Move the setting to postgresql.conf, and restart the server.");
-	if (certificate != NULL && uses_cluster_certificate(uninstall) &&
-		!is_same_value(file_read_if_possible(PGQ_KEY_DIR_SERVER_PEM), certificate))
-		return refuse("file \"%s/" SERVER_CERTIFICATE "\" already exists",
-					  "Rename the file. The command needs this path to store the server's current certificate.",
-					  uninstall->server.directory);
+	for (size_t i = 0; i < lengthof(tls_files) && uses_cluster_certificate(uninstall); i++)
+		if (file_exists(tls_files[i]) && !is_same_value(file_read_if_possible(tls_files[i]), tls_file_text(i)))
+			return refuse("file \"%s/%s\" already exists",
+						  "Rename the file. The command needs this path to store the server's current certificate.",
+						  uninstall->server.directory, tls_files[i]);
 	return true;
 }
 
@@ -116,9 +130,10 @@ add_tls_settings(const Uninstall *uninstall, Settings *settings)
 {
 	if (uses_cluster_certificate(uninstall))
 	{
-		(void) copy_secret(uninstall, PGQ_KEY_DIR_SERVER_PEM, SERVER_CERTIFICATE);
-		settings_add(settings, "ssl_cert_file", SERVER_CERTIFICATE);
-		settings_add(settings, "ssl_key_file", SERVER_CERTIFICATE);
+		for (size_t i = 0; i < lengthof(tls_files); i++)
+			file_write_secret(resolve_in_directory(uninstall->server.directory, tls_files[i]), tls_file_text(i));
+		settings_add(settings, "ssl_cert_file", PGQ_DEFAULT_CERT_FILE);
+		settings_add(settings, "ssl_key_file", PGQ_DEFAULT_KEY_FILE);
 	}
 	if (is_same_value(uninstall_current_setting(uninstall, "ssl"), "on") &&
 		!is_same_value(server_setting(&uninstall->server, "ssl"), "on"))
@@ -255,6 +270,58 @@ remove_quorum_settings(const char *path)
 	file_write_durably_or_exit(path, text->data);
 }
 
+/* The lines of INHERITED_CONF, which of them can hold a secret, and which take effect. */
+static const char inherited_sql[] =
+"SELECT name, setting, name ~* '[.]|_command$|conninfo$' AS is_private,"
+" NOT EXISTS (SELECT FROM pg_file_settings WHERE lower(name) = lower(f.name) AND seqno > f.seqno) AS is_last"
+" FROM pg_file_settings f WHERE sourcefile ~ '/" INHERITED_CONF "$' ORDER BY seqno";
+
+/*
+ * Remove INHERITED_CONF, which Debian's tools neither copy nor delete.  Its lines replace the
+ * directive in postgresql.conf.  Outside the data directory, other users may read that file, so
+ * possible secrets go to postgresql.auto.conf instead.  Returns false if the file has to stay.
+ */
+static bool
+merge_inherited_file(const Uninstall *uninstall, const char *path)
+{
+	const char *main_file = server_config_file(&uninstall->server);
+	bool		is_public = !path_is_prefix_of_path(uninstall->server.directory, main_file);
+	const char *text = file_read_text_if_exists(main_file);
+	PGresult   *rows = sql_get_rows(uninstall->local, inherited_sql);
+	PQExpBuffer lines = createPQExpBuffer();
+	PQExpBuffer merged = createPQExpBuffer();
+	Settings	secrets = {0};
+
+	if (rows == NULL)
+		exit(EXIT_DEGRADED);
+	for (int i = 0; i < PQntuples(rows); i++)
+	{
+		const char *name = result_field(rows, i, "name");
+		const char *value = PQgetvalue(rows, i, PQfnumber(rows, "setting"));
+
+		if (!is_public || !is_true(result_field(rows, i, "is_private")))
+			conf_append_line(lines, name, value, "\\n");
+		else if (strchr(value, '\n') != NULL)
+			return false;		/* ALTER SYSTEM would break a file with this value */
+		else if (is_true(result_field(rows, i, "is_last")))
+			settings_add(&secrets, name, value);
+	}
+	for (char *rest = pg_strdup(text), *line, *name, *value; (line = strsep(&rest, "\n")) != NULL;)
+	{
+		if (config_parse_setting(line, true, &name, &value) == NULL && pg_str_endswith(value, INHERITED_CONF))
+			appendPQExpBufferStr(merged, lines->data);
+		else
+			appendPQExpBuffer(merged, "%s%s", line, rest != NULL ? "\n" : "");
+	}
+	if (strcmp(merged->data, text) == 0)
+		return PQntuples(rows) == 0 && unlink(path) == 0;
+	if (!file_permits(main_file, W_OK))
+		return false;
+	update_auto_conf(uninstall, NULL, &secrets);
+	file_write_durably_or_exit(main_file, merged->data);
+	return unlink(path) == 0;
+}
+
 /* Return true if the pg_hba.conf line is a rule for exactly this role. */
 static bool
 is_rule_for_role(const char *line, const char *role)
@@ -285,7 +352,7 @@ append_plain_rules(PQExpBuffer text, char *rest, bool keep_role)
 }
 
 /*
- * Remove what only the library needed from postgresql.auto.conf and pg_hba.conf.  The caller must
+ * Remove what only the library needed from the configuration files.  The caller must
  * reload the server.
  */
 void
@@ -294,6 +361,7 @@ plain_config_clean_up(const Uninstall *uninstall)
 	static const char *const written[] = {"port", "listen_addresses", "synchronized_standby_slots"};
 	const char *path = uninstall_current_setting(uninstall, "hba_file");
 	const char *rules = file_read_text_if_exists(path);
+	const char *inherited = conf_inherited_path(&uninstall->server);
 	PQExpBuffer text = createPQExpBuffer();
 
 	/* On a standby, the role's rules are needed after a promotion. */
@@ -318,5 +386,7 @@ plain_config_clean_up(const Uninstall *uninstall)
 			set_or_release(uninstall, written[i], value);
 	}
 	remove_quorum_settings(resolve_in_directory(uninstall->server.directory, AUTO_CONF_FILE));
-	remove_quorum_settings(conf_inherited_path(&uninstall->server));
+	remove_quorum_settings(inherited);
+	if (file_exists(inherited) && !merge_inherited_file(uninstall, inherited))
+		printf("%s could not be merged into postgresql.conf; Debian's tools neither copy nor delete it\n", inherited);
 }
