@@ -19,7 +19,8 @@
 #include "bin/base/parallel_query.h"
 #include "http/http.h"
 
-static const char *advised_rules = "";	/* printed, because pg_hba.conf is read-only */
+static const char *advised_rules = "";	/* not written, because pg_hba.conf is read-only */
+static const char *unreported_rules = "";	/* for the user to add, and not printed yet */
 
 /*
  * Append a setting to the list, without copying the strings.  Exits if the list is full.
@@ -593,8 +594,8 @@ read_rules_and_advice(const char *path)
 
 /*
  * Put rules at the top of the pg_hba.conf at "path", because the first matching rule wins.  If the
- * file is read-only, or says that a tool maintains it, print them for the user to add.  Returns
- * true if the file was changed.
+ * file is read-only, or says that a tool maintains it, hba_allow_members() prints them for the
+ * user to add.  Returns true if the file was changed.
  */
 bool
 hba_prepend_member_rules(const char *path, const char *rules)
@@ -610,11 +611,7 @@ hba_prepend_member_rules(const char *path, const char *rules)
 	else
 		advised_rules = psprintf("%s%s", rules, advised_rules);
 	if (!is_writable || (old != NULL && (strcasestr(old, " managed") || strcasestr(old, "do not edit"))))
-	{
-		pg_log_warning("the members need rules in \"%s\", which is %s", path,
-					   is_writable ? "managed by another tool" : "read-only");
-		pg_log_warning_hint("Add these lines at the top of the file's source, and reload the server:\n%s", rules);
-	}
+		unreported_rules = psprintf("%s%s", rules, unreported_rules);
 	return is_writable;
 }
 
@@ -640,12 +637,14 @@ hba_reject_members_without_tls(const char *path)
  *
  * If the file accepts members only with TLS, the new rules are "hostssl" rules.
  * Rules that already exist, with either type, are skipped.  Returns true if the file was changed.
+ * Call this after all other changes of the file, because it prints one warning for all of them.
  */
 bool
 hba_allow_members(const char *path, const char *user, const char *dbname,
 				  const char *const *networks, int count)
 {
 	const char *old = read_rules_and_advice(path);
+	bool		changed;
 	PQExpBuffer text = createPQExpBuffer();
 	bool		tls_only = contains_whole_lines(old, CLEAR_TEXT_REJECTIONS) ||
 		(contains_whole_lines(old, psprintf("hostssl replication %s ", hba_quote_name(user))) &&
@@ -663,7 +662,16 @@ hba_allow_members(const char *path, const char *user, const char *dbname,
 			continue;
 		appendPQExpBufferStr(text, lines);
 	}
-	return hba_prepend_member_rules(path, text->data);
+	changed = hba_prepend_member_rules(path, text->data);
+	if (unreported_rules[0] != '\0')
+	{
+		pg_log_warning("the members need rules in \"%s\", which is %s", path,
+					   file_permits(path, W_OK) ? "managed by another tool" : "read-only");
+		pg_log_warning_hint("Add these lines at the top of the file's source, and reload the server:\n%s",
+							unreported_rules);
+	}
+	unreported_rules = "";
+	return changed;
 }
 
 /*
