@@ -34,6 +34,12 @@
 #define TLS_CONNINFO_OPTIONS	"sslmode=require gssencmode=disable sslrootcert=" PGQ_KEY_DIR_ROOT_CERT
 #define CHANNEL_BINDING_OPTION	"channel_binding=require"
 
+/* The advice for a copy of a member that lacks these files.  Takes the data directory. */
+#define PGQ_COPY_WITHOUT_KEYS_HINT \
+	"A base backup lacks the cluster secret. To use it in place of a lost member, stop this server, and run " \
+	"\"pg_quorum replace NAME -D %s -p PORT --address=ADDRESS --restored @token\", with the token that " \
+	"\"pg_quorum token\" prints on a member. To add a member, use \"pg_quorum join\" with these options."
+
 #define PGQ_KEY_DIR_README_TEXT \
 	"Do not delete this directory: it is not temporary.  It holds the secrets of this\n" \
 	"pg_quorum member.  Its name keeps it out of base backups.  See docs/security.md.\n"

@@ -17,6 +17,7 @@
 #include "bin/cluster/leader_connection.h"
 #include "bin/cluster/admin_function_call.h"
 #include "bin/host/local_server_control.h"
+#include "bin/host/member_keys.h"
 #include "bin/host/setup.h"
 #include "inherit_attributes.h"
 #include "reclone.h"
@@ -332,6 +333,7 @@ cmd_rejoin(int argc, char **argv)
 	StoredMembership stored = {0};
 	Survey	   *survey;
 	const Member *duplicate;
+	const char *secret_file;
 	bool		clone = false;
 	LocalServer server = {0};
 	const Option options[] = {
@@ -358,6 +360,12 @@ cmd_rejoin(int argc, char **argv)
 		return EXIT_DEGRADED;
 	if (clone)
 		return reclone_member(&admin, &server, stored.name, stored.hosts, stored.ports);
+
+	/* advice: rejoin-without-keys */
+	secret_file = server_setting(&server, "quorum.secret_file");
+	if (secret_file != NULL && !file_exists(resolve_in_directory(server.directory, secret_file)))
+		return refuse_exit("this copy of member \"%s\" cannot rejoin, because file \"%s\" is missing",
+						   psprintf(PGQ_COPY_WITHOUT_KEYS_HINT, shell_quote_word(server.directory)), stored.name, secret_file);
 	survey = survey_for_running_duplicate(&admin.common, &stored, &duplicate);
 	if (interrupted())
 		return EXIT_INTERRUPTED;
