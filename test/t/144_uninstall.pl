@@ -89,6 +89,9 @@ refused('an object that depends on the extension is reported', 'view public.who 
 }
 refused('the leader goes last', 'standby "n2" is still a member', uninstall(1, '--yes'));
 refused('a witness is not a server', 'belongs to a witness', uninstall(5, '--yes'));
+append_to_file(directory(2) . '/server.key', 'of the user');
+refused("a user's key is not overwritten", 'server.key" already exists', uninstall(2, '--yes'));
+unlink directory(2) . '/server.key';
 refused('a confirmation is required', 'Use --yes', uninstall(2));
 my $before = file_of(2, 'postgresql.auto.conf');
 like(works('a dry run', uninstall(2, '--dry-run', '--yes')), qr/remove "n2" from the cluster/, '... prints the steps');
@@ -122,6 +125,8 @@ works('a voter', uninstall(2, '--yes'));
 is(members(), 'n1', '... first removes the absent voter and the witness');
 is_eventually(sub { ask(2, 'SELECT status FROM pg_stat_wal_receiver') }, 'streaming', '... streams');
 is(slots(2), '', '... and keeps no slot');
+is(ask(2, 'SHOW ssl_cert_file'), 'server.crt', "... has its certificate where Debian's tools expect it");
+unlike(file_of(2, 'server.crt'), qr/PRIVATE KEY/, '... without the key');
 
 # ---- the leader, with an interruption ------------------------------------------------------
 
@@ -203,7 +208,7 @@ like(
 	'init works again, and warns if that Patroni is stopped');
 works('a plain standby joins with its data',
 	command('join', '-D', directory(2), '--name=n2', "--address=127.0.0.1:$port{2}[1]", '--restored', "\@$token"));
-ok(-e directory(2) . '/server.pem' && ask(2, 'SHOW port') == $port{2}[0], '... and keeps its certificate and its port');
+ok(-e directory(2) . '/server.key' && ask(2, 'SHOW port') == $port{2}[0], '... and keeps its certificate and its port');
 
 # With these settings the WAL writer flushes full pages at once, but delays the last partial page until after
 # the standby has been removed.
