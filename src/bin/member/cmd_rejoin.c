@@ -365,7 +365,8 @@ cmd_rejoin(int argc, char **argv)
 	secret_file = server_setting(&server, "quorum.secret_file");
 	if (secret_file != NULL && !file_exists(resolve_in_directory(server.directory, secret_file)))
 		return refuse_exit("this copy of member \"%s\" cannot rejoin, because file \"%s\" is missing",
-						   psprintf(PGQ_COPY_WITHOUT_KEYS_HINT, shell_quote_word(server.directory)), stored.name, secret_file);
+						   psprintf(PGQ_COPY_WITHOUT_KEYS_HINT, shell_quote_word(server.directory)),
+						   stored.name, secret_file);
 	survey = survey_for_running_duplicate(&admin.common, &stored, &duplicate);
 	if (interrupted())
 		return EXIT_INTERRUPTED;

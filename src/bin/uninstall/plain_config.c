@@ -65,7 +65,8 @@ plain_config_check(const Uninstall *uninstall)
 		return refuse(LIBRARIES_SETTING " is set on the command line of the server",
 					  "Move the setting to postgresql.conf, and restart the server.");
 	for (size_t i = 0; i < lengthof(tls_files) && uses_cluster_certificate(uninstall); i++)
-		if (file_exists(tls_files[i]) && !is_same_value(file_read_if_possible(tls_files[i]), tls_file_text(i)))
+		if (file_exists(tls_files[i]) &&
+			!is_same_value(file_read_if_possible(tls_files[i]), tls_file_text(i)))
 			return refuse("file \"%s/%s\" already exists",
 						  "Rename the file. The command needs this path to store the server's current certificate.",
 						  uninstall->server.directory, tls_files[i]);
@@ -131,7 +132,8 @@ add_tls_settings(const Uninstall *uninstall, Settings *settings)
 	if (uses_cluster_certificate(uninstall))
 	{
 		for (size_t i = 0; i < lengthof(tls_files); i++)
-			file_write_secret(resolve_in_directory(uninstall->server.directory, tls_files[i]), tls_file_text(i));
+			file_write_secret(resolve_in_directory(uninstall->server.directory, tls_files[i]),
+							  tls_file_text(i));
 		settings_add(settings, "ssl_cert_file", PGQ_DEFAULT_CERT_FILE);
 		settings_add(settings, "ssl_key_file", PGQ_DEFAULT_KEY_FILE);
 	}
@@ -308,7 +310,8 @@ merge_inherited_file(const Uninstall *uninstall, const char *path)
 	}
 	for (char *rest = pg_strdup(text), *line, *name, *value; (line = strsep(&rest, "\n")) != NULL;)
 	{
-		if (config_parse_setting(line, true, &name, &value) == NULL && pg_str_endswith(value, INHERITED_CONF))
+		if (config_parse_setting(line, true, &name, &value) == NULL &&
+			pg_str_endswith(value, INHERITED_CONF))
 			appendPQExpBufferStr(merged, lines->data);
 		else
 			appendPQExpBuffer(merged, "%s%s", line, rest != NULL ? "\n" : "");
