@@ -29,6 +29,9 @@ CREATE OR REPLACE VIEW quorum.members AS
 SELECT m.*, p.zone, p.preferred, p.site, p.upstream, a.data_age, c.lag_cause, c.catch_up_time
 FROM quorum.get_members() m LEFT JOIN quorum.get_places() p USING (node_id) LEFT JOIN quorum.get_learners() a USING (node_id)
 	LEFT JOIN quorum.get_lag_causes() c USING (node_id);
+COMMENT ON COLUMN quorum.settings.state IS
+	'State on this server: applied, needs restart, overridden (as by its command line), or differs (its configuration '
+	'files have another value); NULL if the row does not apply here';
 COMMENT ON COLUMN quorum.members.lag_cause IS
 	'Why the member lags: disconnected, receiving, replaying, blocked, paused or delayed; NULL if it does not lag, or '
 	'if the cause is unknown';

@@ -910,8 +910,8 @@ COMMENT ON COLUMN quorum.settings.member IS
 	'Member to which the value applies, or NULL for all members without a value of their own';
 COMMENT ON COLUMN quorum.settings.value IS 'Value of the setting, as in postgresql.conf';
 COMMENT ON COLUMN quorum.settings.state IS
-	'State on this server: applied, needs restart, or differs (its configuration files have another value); NULL if '
-	'the row does not apply here';
+	'State on this server: applied, needs restart, overridden (as by its command line), or differs (its configuration '
+	'files have another value); NULL if the row does not apply here';
 COMMENT ON COLUMN quorum.settings.changed_at IS 'Time of the last change';
 COMMENT ON COLUMN quorum.settings.changed_by IS 'Role that made the last change';
 REVOKE ALL ON quorum.settings FROM PUBLIC;

@@ -102,6 +102,10 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_LOST_SLOT] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_LOST_SLOT_TEXT,
 		.advice = "Create the slot again and resynchronize its consumer, or run on the leader:",
 		.command = "SELECT quorum.forget_lost_slot('NAME')", .is_sql = true},
+	[HTTP_PROBLEM_NO_WORKER_SLOT_BY_OPTION] = {HTTP_WARNING, .text = OWN_REASON,
+		.reason = PGQ_NO_WORKER_SLOT_TEXT PGQ_ON_COMMAND_LINE_TEXT,
+		.advice = "On the command line of each server, raise the setting to 8 more than the server needs without pg_quorum. "
+		"Then stop and start the servers one at a time, the leader last."},
 	[HTTP_PROBLEM_NO_WORKER_SLOT] = {HTTP_WARNING, .text = OWN_REASON,
 		.reason = PGQ_NO_WORKER_SLOT_TEXT,
 		.advice = "Raise the setting to 8 more than the server needs without pg_quorum. A rolling restart needs a slot too, "

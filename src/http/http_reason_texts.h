@@ -49,6 +49,7 @@
 
 /* Start of the status reason of a member that cannot start one of its background workers. */
 #define PGQ_NO_WORKER_SLOT_TEXT	"max_worker_processes is too low"
+#define PGQ_ON_COMMAND_LINE_TEXT	" on the command line"	/* follows if the setting is there */
 
 /* Start of the status reason of a member that listens on another address than the others use. */
 #define PGQ_ADDRESS_MISMATCH_TEXT	"quorum.address is"

@@ -23,4 +23,8 @@
 #define PGQ_SYNC_REPLICATION_ENDS_DETAIL \
 	"pg_quorum replaces synchronous_standby_names. Until then, commits wait for no standby, and are lost with this server."
 
+/* Replaces the advice to run "pg_quorum settings" with these arguments, if that could not help. */
+#define PGQ_COMMAND_LINE_HINT \
+	"The server's command line overrides the configuration files. Set %s there on each member, then stop and start the servers, the leader last."
+
 #endif							/* PGQ_MESSAGES_MATCHED_BY_CLI_H */

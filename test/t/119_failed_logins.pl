@@ -143,7 +143,9 @@ like(output_of('token', '-d', 'postgres'), qr/\A\S+\n\z/, 'token takes both -D a
 
 # ---- other members ------------------------------------------------------------------------
 
-command_ok([ 'pg_quorum', 'join', place($_), @settings, "\@$token" ], "n$_ joins") for 2, 3;
+command_ok([ 'pg_quorum', 'join', place(2), @settings, "\@$token" ], 'n2 joins');
+IPC::Run::run([ 'pg_quorum', 'join', place(3), @settings, "\@$token" ], '<pty<', \'', '>pty>', \my $screen);
+like($screen, qr/\r\e\[K"n3" is now a voter/, 'on a terminal, join erases its progress line');
 like_eventually(
 	sub { $output = output_with_fault(2, 'banned', 'status') },
 	qr/^ ! n2 rejects our session: .*account is banned/m,

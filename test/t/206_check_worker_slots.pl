@@ -1,5 +1,6 @@
 # Test that quorum.check() waits out a brief shortage of background worker slots, and that both it and
-# "pg_quorum status" report a persistent one.
+# "pg_quorum status" report a persistent one.  Also test what is reported if the server's command line overrides
+# this setting or others.
 
 use QuorumTest;
 use QuorumAdvice;
@@ -125,6 +126,26 @@ sub problem { return problem_in((run_it('pg_quorum', 'status', '-D', directory(1
 
 like(problem(), qr/"pg_quorum archive"/, 'status names a worker that could not be registered');
 
+sub output_of { my (@arguments) = @_; my ($rc, @text) = run_it('pg_quorum', @arguments); return join '', "$rc ", @text }
+
+sub start_with
+{
+	my ($options) = @_;
+
+	run_it('pg_ctl', 'stop', '-D', directory(1));
+	run_it('pg_ctl', 'start', '-D', directory(1), '-l', directory(1) . '/server.log', '-o', $options);
+	return leader();
+}
+
+my @here = ('-D', directory(1));
+start_with('-c max_worker_processes=2');
+like(
+	output_of('status', @here),
+	qr/\A(?!.*pg_quorum settings).*too low on the command line.*On the command line of each server, raise/s,
+	'status does not advise a command that cannot help');
+
+start_with('');
+
 # Raise max_worker_processes with the command that "status" suggests, and wait until the remaining problem
 # matches $pattern.
 sub raise_to
@@ -144,5 +165,40 @@ sub raise_to
 
 raise_to(3, qr/"pg_quorum http"/);
 raise_to(16, qr/\A\z/);
+
+# ---- settings on the command line ----
+
+sub states { return ask(1, q{SELECT string_agg(name || ' ' || state, ', ' ORDER BY name) FROM quorum.settings}) }
+
+start_with('-c work_mem=5MB -N 50 -c temp_buffers=2048 -c max_replication_slots=4 -c maintenance_work_mem=5MB -c max_worker_processes=12');
+like(
+	output_of('settings', @here, qw(work_mem=32MB max_connections=80 temp_buffers=16MB --no-restart --yes)),
+	qr/^1 .*^ max_connections = 80 +all +overridden on n1\n.*^ temp_buffers = 16MB +all +\n.*The command line of n1 overrides work_mem/ms,
+	'settings reports the values that do not take effect');
+is( states(),
+	'max_connections overridden, max_worker_processes applied, temp_buffers applied, work_mem overridden',
+	'... and so does the view');
+$out = output_of('check', @here);
+like($out, qr/^WARN n1: work_mem is overridden by the command line/m, '... and check');
+my $advice = qr/command line overrides the configuration files\. Set/;
+like($out, qr/$advice max_connections=100 .*$advice max_worker_processes=16 /s, 'check advises changes of the command line');
+ask(1, q{SELECT pg_create_physical_replication_slot('s' || i) FROM generate_series(1, 4 - (SELECT count(*) FROM pg_replication_slots)) i});
+like(output_of('join', place(2), @settings, "\@$token"), qr/$advice max_replication_slots=9 /, '... and so does join');
+like(
+	output_of('init', @here, '--set=maintenance_work_mem=7MB', '--yes', "--token-file=$token"),
+	qr/command line of the server overrides the new value of maintenance_work_mem/,
+	'init warns that its change has no effect');
+
+ask(1, 'ALTER SYSTEM SET shared_buffers = 3000');
+start_with('-c shared_buffers=2500');
+ask(1, q{SELECT quorum.settings_set('max_connections', '100')});
+wait_until('max_connections is in effect', sub { states() =~ /max_connections applied/ });
+like(output_of('init', @here, "--token-file=$token"), qr/\A0 /, 'init asks for no restart that would change nothing');
+ask(1, $_) // die for q{ALTER ROLE ALL SET work_mem = '6MB'}, q{ALTER DATABASE template1 SET temp_buffers = '9MB'};
+$out = output_of('settings', @here);
+like($out, qr/^ temp_buffers = 16MB +all +\(set separately for database template1\)$/m, 'an exception is named');
+like($out, qr/^1 .*overridden on n1.*: ALTER ROLE ALL RESET work_mem$/ms, 'a setting for all roles overrides a value');
+ask(1, ask(1, q{SELECT hint FROM quorum.check() WHERE what ~ 'overridden'}) =~ s/^Run on the leader: //r);
+like(output_of('settings', @here), qr/\A0 (?!.*overridden)/s, 'after the advised steps, all values are in effect');
 
 done_testing();

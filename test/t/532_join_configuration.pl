@@ -24,9 +24,21 @@ append_to_file("$etc/import.conf", "work_mem = 9MB\napp.text = 'a\\nb'\n");
 add(1, 'pg_hba.conf', "host shop \@$etc/roles all scram-sha-256\n");
 add(1, 'postgresql.conf', "work_mem = 7MB\ninclude '$etc/import.conf'\n");
 
+add(1, 'postgresql.conf', "hot_standby = off\nssl = on\njit = off\n");
+pg_ctl(1, 'restart');
+leader();
+like(
+	command_or_bail('init', '-D', directory(1), '--yes', '--restart', "--token-file=$token"),
+	qr/ALTER SYSTEM SET hot_standby = 'on'/,
+	'init turns hot_standby on');
+
 # ---- a copy whose included files exist ----
 
-like(join_as(2), qr/^differs from the leader: cluster_name$/m, 'join prints what differs');
+like(
+	join_as(2, "--address=127.0.0.2:$port{2}[1]", '--set=ssl=true', '--set=jit=False'),
+	qr/^differs from the leader: cluster_name$/m,
+	'join prints what differs, but no derived listen address, and no other spelling of a value');
+is(ask(2, 'SHOW hot_standby'), 'on', '... and keeps the correction of init');
 is(file_of(2, 'postgresql.conf'), file_of(1, 'postgresql.conf'), 'a copy keeps its overridden lines and includes');
 like(file_of(2, 'pg_hba.conf'), qr/^host shop \@/m, '... and its reference to a file');
 is_eventually(sub { rules_of(2) }, 'former anna', '... and the place of the cluster-wide rules');
@@ -130,9 +142,13 @@ like_eventually(
 	qr/clients that verify the certificate of n$leader will reject n\d, n\d/,
 	'check reports voters without a certificate');
 like(
-	join_as(4, '--kind=learner'),
+	join_as(4, '--kind=learner', '--set=hot_standby=off'),
 	qr/warning: clients that verify the leader's certificate will reject this member/,
 	'... and so does join');
+like(
+	(command_output('uninstall', '--dry-run', '-D', directory(4)))[1],
+	qr/hot_standby is off.*hint: Set hot_standby = on/s,
+	'uninstall names the reason why a standby accepts no connections');
 
 # ---- a read-only pg_hba.conf ----
 

@@ -216,6 +216,16 @@ terminal_clear(void)
 	(void) write_all(STDOUT_FILENO, clear, strlen(clear));
 }
 
+/* If stderr is a terminal, erase the progress line on it.  Bypasses the filter, as above. */
+void
+terminal_erase_line(void)
+{
+	static const char erase[] = "\r\033[K";
+
+	if (isatty(STDERR_FILENO))
+		(void) write_all(STDERR_FILENO, erase, strlen(erase));
+}
+
 /*
  * Quote a word for a POSIX shell.  Returns the argument itself if it needs no quoting.
  */

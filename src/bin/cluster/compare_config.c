@@ -9,6 +9,7 @@
 #include "compare_config.h"
 
 #include "bin/host/member_config_files.h"
+#include "bin/host/setup.h"
 
 /* The members on which a value must be the same. */
 typedef enum Scope
@@ -131,6 +132,9 @@ compare_column(const Survey *survey, PGresult *const *rows, int column, CheckCou
 			WARN(report, "%s differs: %s%s%s on %s, %s%s%s on %s - %s", what->name, quote, first_value,
 				 quote, first->name, quote, value, quote, member->name,
 				 what->advice != NULL ? what->advice :
+				 setting_is_on_command_line(first->endpoint->conn, what->name) ||
+				 setting_is_on_command_line(member->endpoint->conn, what->name) ?
+				 "a server has it on its command line; set the same value there" :
 				 psprintf("set it for all members with \"%s\"",
 						  command_line_for_hint(psprintf("settings %s=VALUE", what->name))));
 			return;

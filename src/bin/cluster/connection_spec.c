@@ -240,7 +240,7 @@ spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
 
 /*
  * Return true if connecting as "role" through the Unix socket in "directory" fails for a reason
- * other than the password.
+ * other than the password or a restart.
  *
  * Typically "local all all peer" rejects a role named differently from the operating system user,
  * although the role could log in over TCP.  Returns false if role is NULL, which means the user's
@@ -258,10 +258,17 @@ socket_rejects_role(const char *directory, const char *port, const char *role, c
 		return false;
 	conn = connect_with("connect_timeout=3", "host", directory, "port", port, "user", role,
 						"dbname", dbname, NULL);
+
+	/* Only a verbose message has the SQLSTATE. */
+	if (PQstatus(conn) != CONNECTION_OK && !PQconnectionNeedsPassword(conn) && !PQconnectionUsedPassword(conn))
+	{
+		(void) PQsetErrorVerbosity(conn, PQERRORS_VERBOSE);
+		PQreset(conn);
+	}
 	if (seteuid(effective) != 0)
 		pg_fatal("could not restore the effective user ID: %m");
 	refuses = PQstatus(conn) != CONNECTION_OK && !PQconnectionNeedsPassword(conn) &&
-		!PQconnectionUsedPassword(conn);
+		!PQconnectionUsedPassword(conn) && strstr(PQerrorMessage(conn), ":  57P0") == NULL;
 	PQfinish(conn);
 	return refuses;
 }

@@ -68,8 +68,8 @@ verify_progress_show(VerifyProgress *progress)
 void
 verify_progress_end(const VerifyProgress *progress)
 {
-	if (progress->shown_at_ms != 0 && isatty(STDERR_FILENO))
-		fprintf(stderr, "\r\033[K");
+	if (progress->shown_at_ms != 0)
+		terminal_erase_line();
 }
 
 /* Notice receiver that saves the server's warnings, which name the damaged files and blocks. */

@@ -350,8 +350,9 @@ static bool
 restart_is_needed(PGconn *conn, const Settings *changes)
 {
 	PGresult   *result = query_checked(conn, "SELECT EXISTS (SELECT FROM pg_catalog.pg_settings WHERE "
-									   "pending_restart) OR EXISTS (SELECT FROM "
-									   "pg_catalog.pg_file_settings WHERE error = "
+									   "pending_restart AND source <> 'command line') OR EXISTS (SELECT FROM "
+									   "pg_catalog.pg_file_settings WHERE name NOT IN (SELECT name FROM "
+									   "pg_catalog.pg_settings WHERE source = 'command line') AND error = "
 									   "'setting could not be applied') OR pg_catalog.current_setting('quorum.address',"
 									   " true) IS NULL OR pg_catalog.current_setting("
 									   "'shared_preload_libraries') !~ 'pg_quorum' AS pending",

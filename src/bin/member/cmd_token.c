@@ -241,7 +241,11 @@ cmd_token(int argc, char **argv)
 		common.dbname = SANDBOX_CLUSTER_DATABASE;	/* the token's role has privileges only there */
 	spec = connspec_create_from_options(&common, &endpoints);
 	if (directory != NULL && common.dbname == NULL)
+	{
 		spec->databases = read_database_list(directory);
+		if (getenv("PGDATABASE") == NULL)
+			(void) connspec_advance_to_next_database(spec);
+	}
 	connect_to_extension_database(&endpoints, spec);
 	if (endpoints.list[0].error != NULL)
 	{

@@ -38,6 +38,9 @@
 	"quorum.http_address|quorum.serve_reads"
 #define PATH_SETTINGS "unix_socket_directories|log_directory|ssl_cert_file|ssl_key_file"
 
+#define TRUE_VALUES		"on|true|yes|1"
+#define FALSE_VALUES	"off|false|no|0"
+
 /* The lines that initdb and pg_createcluster write on every host, as name and value. */
 #define GENERATED_LINES "max_connections 100|shared_buffers 128MB|dynamic_shared_memory_type posix|" \
 	"max_wal_size 1GB|min_wal_size 80MB|autovacuum_worker_slots 16|*timezone *UTC|*timezone GMT|" \
@@ -649,6 +652,11 @@ leader_config_write_settings(const Clone *clone, Settings *settings)
 			settings_add(settings, config_file_settings[i],
 						 resolve_in_directory(clone->server.directory, config_file_names[i]));
 
+	/* "pg_quorum init" has overridden the line of the leader's postgresql.conf, and so must we. */
+	if (!is_standby && is_same_value(settings_get(&leader.altered, "hot_standby"), "on") &&
+		settings_get(&host->effective, "hot_standby") != NULL)
+		settings_add(settings, "hot_standby", "on");
+
 	/* The host's own list stays, unless it excludes other hosts or is a copy of the leader's. */
 	listen = settings_get(&host->effective, "listen_addresses");
 	if (settings_get(&clone->extra, "listen_addresses") != NULL || is_same_value(listen, clone->listen_addresses) ||
@@ -667,6 +675,15 @@ leader_config_write_settings(const Clone *clone, Settings *settings)
 	return changed;
 }
 
+/* Return true if two values of a setting are the same, or two spellings of one Boolean value. */
+static bool
+is_equivalent(const char *one, const char *other)
+{
+	return is_same_value(one, other) || (one != NULL && other != NULL &&
+		((matches(TRUE_VALUES, one) && matches(TRUE_VALUES, other)) ||
+		 (matches(FALSE_VALUES, one) && matches(FALSE_VALUES, other))));
+}
+
 /* Print the settings in which the finished configuration differs from the leader's. */
 void
 leader_config_print_differences(const Clone *clone)
@@ -681,8 +698,9 @@ leader_config_print_differences(const Clone *clone)
 			leader.effective.names[i - here->count];
 
 		if (!matches(IDENTITY_SETTINGS, name) && settings_get(&leader.cluster_wide, name) == NULL &&
-			!is_same_value(settings_get(here, name), settings_get(&clone->leader_settings, name)) &&
-			!is_same_value(settings_get(here, name), settings_get(&leader.effective, name)))
+			!(matches("listen_addresses", name) && is_same_value(settings_get(here, name), clone->listen_addresses)) &&
+			!is_equivalent(settings_get(here, name), settings_get(&clone->leader_settings, name)) &&
+			!is_equivalent(settings_get(here, name), settings_get(&leader.effective, name)))
 			settings_put(&differing, name, "");
 	}
 	print_names("differs from the leader: ", &differing);

@@ -11,6 +11,7 @@
 #include "bin/host/member_config_files.h"
 
 #define RESETS_MAX			32
+#define ALL_ROLES			"all roles"	/* names a setting of ALTER ROLE ALL */
 #define ALIGNED_WIDTH_MAX	50	/* longer settings do not widen the other rows of the list */
 #define APPLY_TIMEOUT_MS	5000	/* how long to wait for the members to apply a change */
 
@@ -49,11 +50,16 @@ COMMON_HELP
 /*
  * Build a query for the settings in "rows" (a table or subquery) and their state on this member.
  * For a parameter that pg_quorum itself forces to another value, regardless of the configuration
- * files, the state becomes "keeps <value>" (src/pg/base/guc.c).
+ * files, the state becomes "keeps <value>" (src/pg/base/guc.c).  "exceptions" lists the roles and
+ * databases that have a value of their own.
  */
 #define WITH_OVERRIDE_STATE(rows) \
-"SELECT name, member, value, CASE WHEN state OPERATOR(pg_catalog.=) 'applied'" \
-" AND kept OPERATOR(pg_catalog.<>) value THEN pg_catalog.concat('keeps ', kept) ELSE state END AS state" \
+"SELECT name, member, value, CASE WHEN state IN ('applied', 'overridden')" \
+" AND kept OPERATOR(pg_catalog.<>) value THEN pg_catalog.concat('keeps ', kept) ELSE state END AS state," \
+" (SELECT string_agg(coalesce(nullif(concat_ws(' in ', 'role ' || rolname, 'database ' || datname), '')," \
+"  '" ALL_ROLES "'), ', ' ORDER BY setrole, setdatabase) FROM pg_db_role_setting" \
+"  LEFT JOIN pg_roles r ON r.oid = setrole LEFT JOIN pg_database d ON d.oid = setdatabase," \
+"  unnest(setconfig) AS c WHERE starts_with(lower(c), lower(name) || '=')) AS exceptions" \
 " FROM " rows " LEFT JOIN (SELECT name, pg_catalog.current_setting(name) AS kept" \
 " FROM pg_catalog.pg_settings WHERE source OPERATOR(pg_catalog.=) 'override'" \
 " AND context OPERATOR(pg_catalog.<>) 'postmaster') AS managed USING (name)" \
@@ -95,6 +101,7 @@ print_setting_row(const Survey *survey, const MemberValues *states, const PGresu
 	const char *restart = member_settings_list_members_in_state(survey, states, rows, row, "needs restart");
 	const char *differs = member_settings_list_members_in_state(survey, states, rows, row, "differs");
 	const char *behind = member_settings_list_members_in_state(survey, states, rows, row, "behind");
+	const char *overridden = member_settings_list_members_in_state(survey, states, rows, row, "overridden");
 	const char *keeps = member_settings_find_state_by_prefix(survey, states, rows, row, "keeps ");
 	const char *replays = member_settings_find_state_by_prefix(survey, states, rows, row, "replays with ");
 	char	   *setting = psprintf("%s = %s", name, result_field(rows, row, "value"));
@@ -113,8 +120,13 @@ print_setting_row(const Survey *survey, const MemberValues *states, const PGresu
 		printf("%s %s on %s, which needs that value to replay older WAL", restart != NULL || differs != NULL || behind != NULL ? ";" : "",
 			   replays + strlen("replays with "),
 			   member_settings_list_members_in_state(survey, states, rows, row, replays));
+	if (overridden != NULL)
+		printf("%s overridden on %s", restart != NULL || differs != NULL || behind != NULL || replays != NULL ? ";" : "",
+			   overridden);
+	if (result_field(rows, row, "exceptions") != NULL)
+		printf(" (set separately for %s)", result_field(rows, row, "exceptions"));
 	puts("");
-	return differs == NULL && (restart == NULL || !restarted);
+	return differs == NULL && overridden == NULL && (restart == NULL || !restarted);
 }
 
 /*
@@ -140,6 +152,21 @@ print_drift_hint(const Survey *survey, const MemberValues *states, const PGresul
 	if (member == NULL)
 		printf(" To keep the member's value: %s\n",
 			   command_line_for_hint(psprintf("settings --member=NAME %s=VALUE", name)));
+}
+
+/* If this setting is overridden on a member, print the source and the remedy. */
+static void
+print_override_hint(const Survey *survey, const MemberValues *states, const PGresult *rows, int row)
+{
+	const char *name = result_field(rows, row, "name");
+	const char *exceptions = result_field(rows, row, "exceptions");
+	const char *members = member_settings_list_members_in_state(survey, states, rows, row, "overridden");
+
+	if (members != NULL && exceptions != NULL && strstr(exceptions, ALL_ROLES) == exceptions)
+		printf("\n A setting for all roles overrides %s. Run on the leader: ALTER ROLE ALL RESET %s\n", name, name);
+	else if (members != NULL)
+		printf("\n The command line of %s overrides %s. Remove the setting there, then stop and start "
+			   "the server.\n", members, name);
 }
 
 /*
@@ -168,7 +195,10 @@ print_settings(const Survey *survey, const MemberValues *states, bool restarted)
 	for (int i = 0; i < PQntuples(rows); i++)
 		everywhere &= print_setting_row(survey, states, rows, i, width, restarted);
 	for (int i = 0; i < PQntuples(rows); i++)
+	{
 		print_drift_hint(survey, states, rows, i);
+		print_override_hint(survey, states, rows, i);
+	}
 	everywhere &= member_settings_warn_silent_or_lagging(survey, states);
 	return everywhere ? EXIT_FINE : EXIT_DEGRADED;
 }

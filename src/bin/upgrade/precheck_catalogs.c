@@ -9,6 +9,7 @@
 #include "prechecks_and_shared_sql.h"
 
 #include "bin/cluster/leader_connection.h"
+#include "bin/host/setup.h"
 
 #define LISTED_NAMES_MAX	"5"	/* findings listed by name per check; the rest are counted */
 
@@ -326,13 +327,14 @@ static const CatalogCheck cluster_checks[] = {
  * NULL for a cluster-level check.
  */
 static void
-report_check_findings(UpgradeEnv *env, const CatalogCheck *check, const char *database,
+report_check_findings(UpgradeEnv *env, PGconn *conn, const CatalogCheck *check, const char *database,
 					  const PGresult *rows)
 {
 	PQExpBuffer names = createPQExpBuffer();
 	PQExpBuffer command = createPQExpBuffer();
 	int			unlisted = atoi(PQgetvalue(rows, 0, 0)) - PQntuples(rows);
 	bool		is_setting = check->severity == SEVERITY_FAIL_SETTING;
+	bool		on_command_line = false;
 	char	   *text;
 
 	if (is_setting)
@@ -345,9 +347,13 @@ report_check_findings(UpgradeEnv *env, const CatalogCheck *check, const char *da
 		appendPQExpBuffer(names, "%s%.*s", i > 0 ? ", " : "", (int) length, found);
 		if (is_setting)
 			appendPQExpBuffer(command, " %s", shell_quote_word(found + length + 1));
+		on_command_line |= is_setting && setting_is_on_command_line(conn, pnstrdup(found, strcspn(found, " ")));
 	}
 	if (is_setting)
 		appendPQExpBufferStr(command, "\" ");
+	if (on_command_line)
+		printfPQExpBuffer(command, "remove that option from the command line of each server, and stop and start it; then %s",
+						  pg_strdup(command->data));
 	if (unlisted > 0)
 		appendPQExpBuffer(names, " and %d more", unlisted);
 	text = psprintf("%s%s%s: %s - %s%s", database != NULL ? database : "",
@@ -379,7 +385,7 @@ run_catalog_checks(UpgradeEnv *env, PGconn *conn, const char *database, const Ca
 			WARN(&env->report, "%s%s%s could not be checked", database != NULL ? database : "",
 				 database != NULL ? ": " : "", checks[i].description);
 		else if (PQntuples(rows) > 0)
-			report_check_findings(env, &checks[i], database, rows);
+			report_check_findings(env, conn, &checks[i], database, rows);
 		PQclear(rows);
 		free(sql);
 	}

@@ -11,6 +11,7 @@
 
 #include "miscadmin.h"
 
+#include "base/compat.h"
 #include "base/config_file.h"
 #include "base/guc.h"
 #include "settings.h"
@@ -35,16 +36,55 @@ shell_quote_assignment(const char *name, const char *value)
 }
 
 /*
- * Report a warning if file_value, the value in the local configuration files (NULL if absent),
- * differs from the cluster-wide setting.
+ * If a source that outranks the configuration files keeps this value from taking effect, return its
+ * description and set *remedy.  Otherwise return NULL.  A setting for one role or database does not
+ * count, because it is meant as an exception.
+ */
+const char *
+pgq_settings_find_override(const char *name, const char *wanted, const char **remedy)
+{
+	const struct config_generic *guc = pgq_find_setting(name);
+	const char *value = pgq_config_find_on_command_line(name);
+	const char *source = "the command line of the server";
+
+	*remedy = "Remove it from the command line, or change it there. Then stop and start the server.";
+	if (guc != NULL && guc->reset_source == PGC_S_GLOBAL)
+	{
+		value = GetConfigOptionResetString(name);
+		source = "a setting for all roles";
+		*remedy = psprintf("Run on the leader: ALTER ROLE ALL RESET %s", name);
+	}
+	else if (guc != NULL && guc->context == PGC_POSTMASTER)
+	{
+		/* We may have raised a limit above the command line's value; see recovery_settings.c. */
+		if (pgq_config_values_equal(name, GetConfigOption(name, false, false), wanted))
+			return NULL;
+	}
+	else if (guc != NULL && guc->reset_source == PGC_S_OVERRIDE && guc->reset_scontext == PGC_POSTMASTER)
+	{
+		value = GetConfigOptionResetString(name);
+		source = "pg_quorum";
+		*remedy = "Remove the cluster-wide setting with the option --reset of \"pg_quorum settings\".";
+	}
+	return value != NULL && !pgq_config_values_equal(name, value, wanted) ? source : NULL;
+}
+
+/*
+ * Report a warning if the cluster-wide setting is overridden, or differs from file_value, the value
+ * in the local configuration files (NULL if absent).
  */
 static void
 report_setting_drift(PgqReportFinding found, const PgqBroadcastItem *setting,
 					 const char *file_value)
 {
 	const char *member_option = setting->member[0] != '\0' ? psprintf("--member=%s ", setting->member) : "";
+	const char *remedy;
+	const char *source = pgq_settings_find_override(setting->name, setting->value, &remedy);
 
-	if (file_value != NULL && pgq_config_values_equal(setting->name, file_value, setting->value))
+	if (source != NULL)
+		found("warning", psprintf("The cluster-wide value is %s.", setting->value), remedy,
+			  "%s is overridden by %s", setting->name, source);
+	if (source != NULL || (file_value != NULL && pgq_config_values_equal(setting->name, file_value, setting->value)))
 		return;
 	found("warning",
 		  file_value == NULL ?

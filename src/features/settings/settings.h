@@ -48,6 +48,8 @@ extern void pgq_settings_keep_local_archive_and_pooler(void);
 
 /* ---- check_settings_drift.c ---------------------------------------------------- */
 
+extern const char *pgq_settings_find_override(const char *name, const char *wanted,
+											  const char **remedy);
 extern void pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view);
 
 /* ---- canary.c ----------------------------------------------------------- */

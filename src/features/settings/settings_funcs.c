@@ -420,9 +420,9 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 /*
  * SQL function quorum.get_setting_state(name text, value text).
  *
- * Return "applied", "needs restart" or "differs", according to whether the value is in effect on
- * this server.  We compare with the configuration files, because the session's value may come from
- * a per-role setting.
+ * Return "applied", "needs restart", "overridden" or "differs", according to whether the value is
+ * in effect on this server.  We compare with the configuration files, because the session's value
+ * may come from a per-role setting.
  */
 Datum
 pgq_setting_state(PG_FUNCTION_ARGS)
@@ -431,7 +431,10 @@ pgq_setting_state(PG_FUNCTION_ARGS)
 	const char *wanted = text_to_cstring(PG_GETARG_TEXT_PP(1));
 	const struct config_generic *guc = pgq_find_setting(name);
 	const char *file_value = pgq_config_find_value(pgq_config_read_files(), name);
+	const char *remedy;
 
+	if (pgq_settings_find_override(name, wanted, &remedy) != NULL)
+		PG_RETURN_TEXT_P(cstring_to_text("overridden"));
 	if (file_value == NULL || !pgq_config_values_equal(name, file_value, wanted))
 		PG_RETURN_TEXT_P(cstring_to_text("differs"));
 	if (guc != NULL && guc->context == PGC_POSTMASTER &&

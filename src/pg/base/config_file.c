@@ -20,6 +20,7 @@
 #include "compat.h"
 #include "config_file.h"
 #include "files.h"
+#include "net/messages_matched_by_cli.h"
 
 /* The options "-c name=value" of the next start.  Children inherit them from the postmaster. */
 static ConfigVariable *command_line = NULL;
@@ -225,6 +226,39 @@ pgq_config_note_command_line(const char *name, const char *value)
 	MemoryContextSwitchTo(previous);
 }
 
+/* Return the value that the server's command line gives a setting, or NULL. */
+const char *
+pgq_config_find_on_command_line(const char *name)
+{
+	const struct config_generic *guc = pgq_find_setting(name);
+	const char *value = pgq_config_find_value(command_line, name);
+
+	return value == NULL && guc != NULL && guc->source == PGC_S_ARGV ?
+		GetConfigOption(name, false, false) : value;
+}
+
+/*
+ * Return "hint", which may be NULL, unless it advises "pg_quorum settings" for a setting on the
+ * server's command line.  That command could not help, so the result then has other advice.
+ */
+const char *
+pgq_config_correct_hint(const char *hint)
+{
+	const char *command = psprintf("pg_quorum settings -D %s ", DataDir);
+	const char *start = hint != NULL ? strstr(hint, command) : NULL;
+	char	   *changes = start != NULL ? pstrdup(start + strlen(command)) : NULL;
+
+	changes = strsep(&changes, "\"");
+	for (char *rest = changes != NULL ? pstrdup(changes) : NULL; rest != NULL;)
+	{
+		char	   *change = strsep(&rest, " ");
+
+		if (pgq_config_find_on_command_line(strsep(&change, "=")) != NULL)
+			return psprintf(PGQ_COMMAND_LINE_HINT, changes);
+	}
+	return hint;
+}
+
 /*
  * Return the value that a setting would have at the next server start.
  *
@@ -239,9 +273,9 @@ pgq_config_get_next_start_string(const ConfigVariable *settings, const char *nam
 {
 	const struct config_generic *guc = pgq_find_setting(name);
 	GucSource	source = guc != NULL ? guc->source : PGC_S_DEFAULT;
-	const char *value = pgq_config_find_value(command_line, name);
+	const char *value = pgq_config_find_on_command_line(name);
 
-	if (settings == NULL || (value == NULL && source == PGC_S_ARGV))
+	if (settings == NULL)
 		return GetConfigOption(name, false, false);
 	if (value == NULL)
 		value = pgq_config_find_value(settings, name);

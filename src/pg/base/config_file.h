@@ -27,6 +27,8 @@ extern bool pgq_config_list_has(const ConfigVariable *changes, const char *name)
 extern bool pgq_config_values_equal(const char *name, const char *a, const char *b);
 
 extern void pgq_config_note_command_line(const char *name, const char *value);
+extern const char *pgq_config_find_on_command_line(const char *name);
+extern const char *pgq_config_correct_hint(const char *hint);
 extern const char *pgq_config_get_next_start_string(const ConfigVariable *settings,
 													const char *name, const char *fallback);
 extern int	pgq_config_get_next_start_int(const ConfigVariable *settings, const char *name,

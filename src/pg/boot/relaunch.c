@@ -203,6 +203,8 @@ note_option(GivenPaths *given, char option, const char *value)
 		given->directory = value;
 	else if (option == 'c')
 		note_setting(given, value);
+	else if (option == 'N')
+		pgq_config_note_command_line("max_connections", value);
 	else if (option == 'C')
 		given->prints = true;
 }
