@@ -358,7 +358,7 @@ sub run_patroni
 				\&PatroniCluster::pause);
 		},
 		'patroni',
-		$memory ? 'patroni_switchover' : ());
+		(grep { $_ eq 'switchover' } @selected) ? 'patroni_switchover' : ());
 	check_rows($versions, $workload);
 	return;
 }
