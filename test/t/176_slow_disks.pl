@@ -5,7 +5,8 @@ use QuorumTest;
 use QuorumAdvice;
 use QuorumPreload;
 
-# While the file "slow" is in a data directory, each sync of that server takes 300 ms, and is listed in that file.
+# While the file "slow" is in a data directory, each sync of that server takes 300 ms, and is listed in that file.  With
+# the file "fast" beside it, the sync is only listed.
 my $library = QuorumPreload::library('slow_sync', <<'C');
 #define _GNU_SOURCE
 #include <errno.h>
@@ -25,7 +26,7 @@ static int slowly(long call, int fd)
 		snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
 		dprintf(list, "%d %.*s\n", getpid(), (int) readlink(link, path, sizeof(path)), path);
 		close(list);
-		while (nanosleep(&left, &left) != 0 && errno == EINTR)
+		while (access("fast", F_OK) != 0 && nanosleep(&left, &left) != 0 && errno == EINTR)
 			continue;
 	}
 	return syscall(call, fd);
@@ -68,9 +69,21 @@ like(
 	qr/\.history\.\d+ (?:xlogtemp\S+ )?pg_wal [0-9A-F]{24}\b/,
 	'the standby syncs the history file once, and the directory before it flushes WAL of the new timeline');
 
-unlink slow_file($old), slow_file($leader);
+unlink slow_file($leader), $old->data_dir . '/pg_quorum/members';
+append_to_file($old->data_dir . '/fast', '');
 $cluster->start($old);
 $cluster->wait_for_followers;
+$cluster->wait_until('the addresses are saved', sub { -e $old->data_dir . '/pg_quorum/members' });
+unlike(slurp_file(slow_file($old)), qr{/pg_quorum/members$}m, 'the worker syncs the list of addresses only once');
+
+$cluster->freeze($old, $cluster->on($old, 'SELECT worker_pid FROM quorum.status'));
+like(
+	$cluster->on($old, q{SELECT what FROM quorum.check() WHERE topic = 'disk' AND severity <> 'ok'}),
+	qr/^the disk could not be tested, because the quorum worker has not responded for 4 s$/,
+	'a stopped worker is not taken for a slow disk');
+$cluster->thaw($old);
+$cluster->wait_for_health;
+
 my $finding = finding($standby);
 like(
 	$finding,

@@ -57,7 +57,10 @@ pgq_peer_addresses_save(const QuorumView *view)
 	if (strcmp(text, saved) == 0)
 		return;
 	strlcpy(saved, text, sizeof(saved));
-	(void) pgq_file_replace(MEMBERS_FILE, text, strlen(text));
+
+	/* A durable replacement takes five syncs, during which the worker would send no heartbeat. */
+	if (!pgq_file_replace_via_temp_file(MEMBERS_FILE ".tmp", MEMBERS_FILE, text, strlen(text), true))
+		(void) pgq_file_complain("write file", MEMBERS_FILE);
 }
 
 /* Parse the positions file, and fill in the members whose WAL position the view does not have. */

@@ -32,18 +32,25 @@ pgq_check_sync_time(PgqReportFinding report, const QuorumView *view)
 {
 	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
 	uint64		sync_us = SAMPLE_LIMIT_US;
+	bool		has_ended = true;
 
 	if (self == NULL || self->member.kind != QUORUM_VOTER || view->outlook.voters < 2)
 		return;
-	for (int i = 0; i < SAMPLES; i++)
+	for (int i = 0; i < SAMPLES && has_ended; i++)
 	{
-		uint64		sample = pgq_ack_floor_time_one_sync(SAMPLE_LIMIT_US);
+		uint64		sample;
 
+		has_ended = pgq_ack_floor_time_one_sync(SAMPLE_LIMIT_US, &sample);
+		if (!has_ended && sample == 0)
+		{
+			report("warning", NULL, "See the server log, and check whether the host is overloaded.",
+				   "the disk could not be tested, because the quorum worker has not responded for %d s",
+				   (int) (SAMPLE_LIMIT_US / 1000000));
+			return;
+		}
 		sync_us = Min(sync_us, sample);
 		if (sync_us * LEASE_SYNCS / 1000 <= (uint64) pgq_lease_duration)
 			return;
-		if (sync_us == SAMPLE_LIMIT_US)
-			break;
 	}
 
 	/* advice: slow-disk */

@@ -22,7 +22,7 @@ extern void pgq_ack_floor_forget_confirmed(void);
 extern bool pgq_ack_floor_save(void);
 extern QuorumTime pgq_ack_floor_take_sync_time(void);
 extern bool pgq_ack_floor_timing_is_wanted(void);
-extern uint64 pgq_ack_floor_time_one_sync(uint64 limit_us);
+extern bool pgq_ack_floor_time_one_sync(uint64 limit_us, uint64 *time_us);
 extern bool pgq_ack_floor_is_on_own_timeline(void);
 extern XLogRecPtr pgq_ack_floor_of_primary(XLogRecPtr flush);
 
