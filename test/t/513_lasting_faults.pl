@@ -120,6 +120,20 @@ subtest 'a change does not reach the cluster' => sub {
 	$cluster->wait_for_leader(not => $leader);
 	$cluster->start_without_waiting($leader);
 	work_mem_becomes('8MB', 'a change that a failover has discarded does not return');
+
+	# This is what a crash leaves between the storing of a change and the writing of its record.
+	($leader, $standby) = settle();
+	$cluster->kill_all($standby);
+	$leader->safe_psql('postgres', 'CREATE TABLE standby_is_left_out_again ()');
+	my $change = slurp_file($leader->data_dir . '/pg_logical/quorum_settings') =~ s/8MB/11MB/r;
+	my $lsn = $cluster->on($leader, 'SELECT pg_current_wal_insert_lsn() + 1');
+	$change =~ s{\b[0-9A-F]+/[0-9A-F]+\b}{$lsn} or die "no LSN in $change";
+	$cluster->kill_all($leader);
+	append_to_file($leader->data_dir . '/pg_quorum/pgsql_tmp.broadcast', $change);
+	$cluster->start_without_waiting($leader);
+	$cluster->wait_for_leader;
+	$cluster->start_without_waiting($standby);
+	work_mem_becomes('8MB', 'a change without a record takes effect nowhere');
 };
 
 subtest 'the quorum worker restarts after lost WAL was streamed again' => sub {

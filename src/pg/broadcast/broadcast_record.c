@@ -62,6 +62,7 @@
 #include "net/state.h"
 #include "preflight/preflight.h"
 #include "redo/redo.h"
+#include "wal/controlfile.h"
 #include "wal/noop_record.h"
 
 /*
@@ -72,8 +73,8 @@
 #define INITIAL_PAYLOAD_FILE	"pg_logical/quorum_given"
 
 /*
- * File with a payload that PGQ_BROADCAST_FILE may still lack, in the same format.  Its LSN need
- * only exceed that of the previous payload.
+ * File with a payload that PGQ_BROADCAST_FILE may still lack, in the same format.  Its LSN is at
+ * most the end of the record, and a replay that begins before that LSN reads the record.
  */
 #define PENDING_PAYLOAD_FILE	"pg_quorum/pgsql_tmp.broadcast"
 #define RECORD_MAGIC			PGQ_BROADCAST_MAGIC "1"
@@ -413,18 +414,24 @@ save_at_exit(int code, Datum arg)
 		(void) pgq_file_replace(PGQ_BROADCAST_FILE, text, strlen(text));
 }
 
-/* Make the contents of PENDING_PAYLOAD_FILE the unsaved payload, unless the data were replaced. */
+/*
+ * Make the contents of PENDING_PAYLOAD_FILE the unsaved payload, if replay begins after its record
+ * and the data were not replaced.  Otherwise the WAL decides, because a crash may have kept the
+ * record from being written.
+ */
 static void
 init_shared(void)
 {
 	char	   *text = pgq_text_file_read(PENDING_PAYLOAD_FILE);
 	XLogRecPtr	end;
+	ControlFileData control;
 
 	on_shmem_exit(save_at_exit, (Datum) 0);
 	if (text == NULL)
 		return;
 	(void) pgq_broadcast_parse_header(&text, &end);
-	if (text == NULL || pgq_file_exists(BACKUP_LABEL_FILE))
+	if (text == NULL || pgq_file_exists(BACKUP_LABEL_FILE) ||
+		(pgq_controlfile_read(DataDir, &control) && control.checkPointCopy.redo < end))
 	{
 		(void) durable_unlink(PENDING_PAYLOAD_FILE, FATAL);
 		return;
@@ -451,12 +458,8 @@ static void
 require_pending_file(const char *payload)
 {
 	char		problem[QUORUM_REASON_SIZE];
-	char	   *saved = pgq_text_file_read(PGQ_BROADCAST_FILE);
-	XLogRecPtr	saved_end = 0;
 
-	if (saved != NULL)
-		(void) pgq_broadcast_parse_header(&saved, &saved_end);
-	if (!pgq_is_member() || write_pending_file(payload, saved_end + 1, problem))
+	if (!pgq_is_member() || write_pending_file(payload, GetXLogInsertRecPtr() + 1, problem))
 		return;
 	(void) unlink(PENDING_PAYLOAD_FILE);	/* only the last fsync may have failed */
 	ereport(ERROR,
