@@ -118,7 +118,7 @@ unlike(log_of($old, $offset), qr/quorum: cloning/, 'it never copied all data');
 
 SKIP:
 {
-	skip 'login triggers need PostgreSQL 17', 6 if ask($new, 'SHOW server_version_num') < 170_000;
+	skip 'login triggers need PostgreSQL 17', 8 if ask($new, 'SHOW server_version_num') < 170_000;
 
 	ask($new, <<'SQL');
 CREATE TABLE logins (who text);
@@ -143,6 +143,15 @@ SQL
 	is($psql->($old, "$app application_name=pg_quorum options=-cquorum.connect_to=leader"),
 		1, '... also in a forwarded session');
 	is($logins_by->('pg_quorum', 'history', '-D', directory($new)), 0, 'the command fires none');
+
+	ask($new, <<'SQL');
+CREATE ROLE streamer LOGIN REPLICATION PASSWORD 'secret';
+CREATE EVENT TRIGGER note_ddl ON ddl_command_end EXECUTE FUNCTION note_login()
+SQL
+	my $streamer = "$app user=streamer password=secret application_name=pg_quorum";
+	is($psql->($new, $streamer), 0, 'nor does a role with REPLICATION');
+	is($logins_by->('psql', '-Xqw', '-d', "$streamer port=$port{$new}[0] dbname=postgres", '-c', 'CREATE TEMP TABLE t ()'),
+		1, '... but its DDL fires an event trigger');
 
 	local $ENV{PGAPPNAME} = 'pg_quorum';    # the sessions of this test must not wait either
 	$old = lose_leader();

@@ -111,7 +111,7 @@ connect_with_defaults(PGconn *(*libpq_connect) (const char *conninfo), const cha
 		add_option(&defaults, "connect_timeout", getenv("PGCONNECT_TIMEOUT"));
 	}
 
-	/* The server recognizes our sessions by this name, and fires no event trigger in them. */
+	/* The server recognizes our sessions by this name, and fires no login trigger in them. */
 	add_option(&defaults, "fallback_application_name", "pg_quorum command");
 	text = psprintf("%s %s", defaults.text, conninfo);
 	conn = libpq_connect(text);

@@ -11,11 +11,13 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "miscadmin.h"
 #include "utils/acl.h"
 #include "utils/guc.h"
 
 #include "auth.h"
+#include "base/compat.h"
 #include "base/program.h"
 
 /* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
@@ -34,10 +36,18 @@ pgq_own_session_has_name(const char *application)
 		 strncmp(application, PGQ_PROGRAM_NAME " ", sizeof(PGQ_PROGRAM_NAME)) == 0);
 }
 
+/* Transaction callback.  Login triggers fire after the startup transaction has found some. */
+static void
+skip_login_triggers(XactEvent event, void *arg)
+{
+	pgq_forget_login_triggers();
+}
+
 /*
- * Turn event triggers off if this is a session of pg_quorum, and its role is a superuser or has
- * REPLICATION.  Such a role can read all data without firing any trigger anyway.  Called after the
- * authentication of a session that was not forwarded.
+ * If this is a session of pg_quorum, keep the event triggers from firing that its role could avoid
+ * anyway.  A superuser can turn all of them off.  A role with REPLICATION can read all data without
+ * a login trigger, but its DDL must fire the others.  Called after the authentication of a session
+ * that was not forwarded.
  */
 void
 pgq_own_session_disable_triggers(const struct Port *port)
@@ -48,6 +58,8 @@ pgq_own_session_disable_triggers(const struct Port *port)
 		GetConfigOption("event_triggers", true, false) == NULL)
 		return;
 	role = get_role_oid(port->user_name, true);
-	if (superuser_arg(role) || has_rolreplication(role))
+	if (superuser_arg(role))
 		SetConfigOption("event_triggers", "off", PGC_SUSET, PGC_S_OVERRIDE);
+	else if (has_rolreplication(role))
+		RegisterXactCallback(skip_login_triggers, NULL);
 }

@@ -211,6 +211,13 @@
 #define pgq_disable_transaction_timeout() ((void) 0)
 #endif
 
+/* Keep the login triggers of this session's database from firing.  They were added in 17. */
+#if PG_VERSION_NUM >= 170000
+#define pgq_forget_login_triggers()	(MyDatabaseHasLoginEventTriggers = false)
+#else
+#define pgq_forget_login_triggers()	((void) 0)
+#endif
+
 /*
  * Fetch backend status entry i, from 1 to pgstat_fetch_stat_numbackends().  The function was
  * renamed in PostgreSQL 16.
