@@ -164,6 +164,16 @@ like($cluster->on_leader(q{SELECT quorum.drill('kill')}), qr/cannot run the dril
 $cluster->wait_until('far behind', sub { column_of($standby, q{lag_interval > '32 s'}, $standby) eq 't' });
 is(place_of_reader($_), $other->{quorum_name}, "a reader on $_->{quorum_name} gets the current standby")
   for $cluster->nodes;
+{
+	my $rules = $other->data_dir . '/pg_hba.conf';
+	my $before = slurp_file($rules);
+	my $set_rules = sub { unlink $rules; append_to_file($rules, $_[0]); $other->reload };
+
+	$set_rules->("local all reader reject\nhost all reader all reject\n$before");
+	is_eventually(sub { place_of_reader($standby) },
+		$standby->{quorum_name}, 'a reader stays if the current standby rejects it');
+	$set_rules->($before);
+}
 is(http_status($standby, '/replica'), 200, 'the HTTP check accepts a standby that is far behind');
 survives_loss_when_healthy('slow link', $leader);
 

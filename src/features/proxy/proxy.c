@@ -79,6 +79,7 @@ static struct
 	PgqProxyTarget target;		/* may be connected before the client has authenticated */
 	QuorumNodeId tried_standbys[QUORUM_MAX_NODES];
 	int			tried_count;
+	bool		accepts_lag;	/* no standby with less lag has accepted the session */
 	bool		role_rejected;	/* the leader has just rejected the proxy role's password */
 	bool		in_startup_xact;
 	bool		is_forwarded_here;	/* another member forwarded this session to us */
@@ -99,7 +100,19 @@ static bool
 belongs_elsewhere(PgqRoute route)
 {
 	return route == PGQ_ROUTE_LEADER ? RecoveryInProgress() :
-		route == PGQ_ROUTE_STANDBY && (login.outdated || !pgq_proxy_local_standby_is_fit(true));
+		route == PGQ_ROUTE_STANDBY &&
+		(login.outdated || !pgq_proxy_local_standby_is_fit(!login.accepts_lag));
+}
+
+/*
+ * Stop looking for a standby with less lag, and return true if the session can then stay here.  Lag
+ * alone must neither reject a reader nor send it to the leader.
+ */
+static bool
+settle_for_this_standby(void)
+{
+	login.accepts_lag = true;
+	return !belongs_elsewhere(login.route);
 }
 
 /*
@@ -503,7 +516,7 @@ handle_login_failure(PgqProxyLoginResult result, const char *reason)
 {
 	static int	role_retries_left = ROLE_RETRIES_MAX;
 
-	if (result == PGQ_LOGIN_NO_TLS)
+	if (result == PGQ_LOGIN_NO_TLS && !settle_for_this_standby())
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 				 errmsg("this member cannot forward the session to another member without TLS"),
@@ -575,11 +588,14 @@ forward_session(void)
 	while (belongs_elsewhere(login.route))
 	{
 		PgqProxyTarget chosen = {0};
+		bool		has_target = choose_target(&chosen);
 		const char *give_up;
 
 		InvalidateCatalogSnapshot();	/* do not block replay while we wait (rule J3) */
 		login.role_rejected = false;
-		if (choose_target(&chosen))
+		if (chosen.is_leader && settle_for_this_standby())
+			break;
+		if (has_target)
 			try_forward_to(&chosen, &reason);
 		else if (!RecoveryInProgress())
 			break;
@@ -587,7 +603,7 @@ forward_session(void)
 			pgq_now_mono() > until || !pgq_have_free_procs(MIN_FREE_CONNECTIONS) ||
 			!pq_check_connection() ? reason :
 			chosen.is_leader ? pgq_proxy_leader_unreachable_reason() : NULL;
-		if (give_up != NULL && RecoveryInProgress())
+		if (give_up != NULL && RecoveryInProgress() && !settle_for_this_standby())
 			reject_for_unreachable_leader(give_up);
 		if (give_up != NULL)
 			break;
