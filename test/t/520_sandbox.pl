@@ -58,6 +58,13 @@ like_eventually(
 	qr/Drill \(kill\)/,
 	'the status page marks the drill');
 
+$sandbox->sql(q{SELECT quorum.settings_set('lock_timeout', '1h')});
+for my $command ([qw(settings --yes lock_timeout=2h)], ['pause'], ['resume'])
+{
+	my ($code, undef, $error) = $sandbox->run('pg_quorum', @$command, '-D', "$directory/beta");
+	is($code, 0, "$command->[0] -D works in the database of the other clients") or diag($error);
+}
+
 # ---- several members on one host, without the sandbox's variables -----------------------------
 
 is(join('|', command('psql', '-D', "$directory/alpha", '-XwAtc', 'SELECT quorum.is_leader()')),
@@ -67,9 +74,6 @@ is(join('|', command('psql', '-D', "$directory/alpha", '-XwAtc', 'SELECT quorum.
 run_it('pg_ctl', '-D', "$directory/alpha", 'stop');
 my $server = IPC::Run::start([ 'postgres', '-D', "$directory/alpha" ], '<', '/dev/null', '>&', "$directory/alpha.log");
 wait_for_health('a stopped member can be started by hand');
-$sandbox->sql(
-	'GRANT EXECUTE ON FUNCTION quorum.drill TO quorum_replicator; GRANT CREATE ON DATABASE postgres TO quorum_replicator',
-	'postgres');
 $sandbox->run('pg_quorum', 'switchover', '--to=alpha');
 wait_for_health('... and can lead');
 is($sandbox->sql('CREATE TABLE u (); TABLE t; SHOW quorum.node_name', $proxy_url),

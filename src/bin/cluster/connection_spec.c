@@ -424,6 +424,10 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 	find_config_directory(&server);
 	connspec_set_option(spec, "port", port);
 	spec->databases = read_database_list(common->directory);
+
+	/* In a sandbox, settings, locks and grants must be in the same database with and without -D. */
+	if (options_select_sandbox(&(CommonOptions) {0}) && getenv("PGDATABASE") != NULL)
+		spec->databases = psprintf("%s\n%s", getenv("PGDATABASE"), spec->databases);
 	as_member = common->username == NULL && spec_use_replication_role(spec, &server);
 	if (as_member || getenv("PGDATABASE") == NULL)
 		(void) connspec_advance_to_next_database(spec);

@@ -73,6 +73,7 @@ extern bool check_role_granted_only_to_superusers(PGconn *conn, const char *role
 
 /* Role, extension, bootstrap; false with a message. */
 extern bool setup_finish(const Setup *setup, PGconn *conn);
+extern bool setup_grant_role(const Setup *setup, PGconn *conn);
 
 extern char *default_node_name(void);
 extern char *format_address(const char *host, int port);
