@@ -146,6 +146,9 @@ like(
 	'members that are known to be damaged are not copied');
 has_all_rows($n3, '... and the member continues with its data');
 unlink evidence($n1, 'page');
+symlink(evidence($n1, 'page'), evidence($n1, 'page')) or die "could not create a link: $!";
+like((reclone($n3))[0], qr/the leader n1 is damaged.*exit 1$/s, 'nor is a member whose evidence cannot be read');
+unlink evidence($n1, 'page');
 
 # ---- too little disk space for both the old data and the clone -----------------------------------
 

@@ -28,6 +28,9 @@
 	 PGQ_DAMAGE_BIT(PGQ_DAMAGE_DATABASE_FILE) | PGQ_DAMAGE_BIT(PGQ_DAMAGE_PAGES_AHEAD))
 #define ANY_DAMAGE	PG_UINT32_MAX
 
+#define MAY_STAT_SQL \
+	"SELECT 'yes' WHERE has_function_privilege('pg_stat_file(text, boolean)', 'EXECUTE')"
+
 #define STANDBY_SQL \
 	"SELECT 'replayed ' || pg_last_wal_replay_lsn() FROM pg_stat_wal_receiver" \
 	" WHERE pg_is_in_recovery() AND NOT EXISTS" \
@@ -93,8 +96,8 @@ parse_candidate_line(const char *line, void *arg)
 }
 
 /*
- * Return true if the member has recorded one of these kinds of damage.  A member that cannot be
- * queried counts as sound, because a clone is the remedy for missing privileges on pg_stat_file().
+ * Return true if the member has recorded one of these kinds of damage, or fails to tell although we
+ * may ask.  Without the privilege on pg_stat_file() it counts as sound: a clone is the remedy then.
  */
 static bool
 has_damage(const PgqSource *source, uint32 kinds)
@@ -111,7 +114,9 @@ has_damage(const PgqSource *source, uint32 kinds)
 	}
 	strlcat(sql, "]) AS kind WHERE (pg_stat_file('" PGQ_DAMAGE_FILE_PREFIX "' || kind, true)).size"
 			" IS NOT NULL", sizeof(sql));
-	(void) pgq_rejoin_peer_run_sql_with_callback(source, sql, NULL, parse_yes_line, &damaged);
+	if (!pgq_rejoin_peer_run_sql_with_callback(source, sql, NULL, parse_yes_line, &damaged))
+		(void) pgq_rejoin_peer_run_sql_with_callback(source, MAY_STAT_SQL, NULL, parse_yes_line,
+													 &damaged);
 	return damaged;
 }
 
