@@ -150,8 +150,11 @@ CREATE EVENT TRIGGER note_ddl ON ddl_command_end EXECUTE FUNCTION note_login()
 SQL
 	my $streamer = "$app user=streamer password=secret application_name=pg_quorum";
 	is($psql->($new, $streamer), 0, 'nor does a role with REPLICATION');
-	is($logins_by->('psql', '-Xqw', '-d', "$streamer port=$port{$new}[0] dbname=postgres", '-c', 'CREATE TEMP TABLE t ()'),
-		1, '... but its DDL fires an event trigger');
+	is( $logins_by->(
+			'psql', '-Xqw', '-d', "$streamer port=$port{$new}[0] dbname=postgres",
+			'-c', 'CREATE TEMP TABLE t ()'),
+		1,
+		'... but its DDL fires an event trigger');
 
 	local $ENV{PGAPPNAME} = 'pg_quorum';    # the sessions of this test must not wait either
 	$old = lose_leader();

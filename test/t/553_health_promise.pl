@@ -170,8 +170,10 @@ is(place_of_reader($_), $other->{quorum_name}, "a reader on $_->{quorum_name} ge
 	my $set_rules = sub { unlink $rules; append_to_file($rules, $_[0]); $other->reload };
 
 	$set_rules->("local all reader reject\nhost all reader all reject\n$before");
-	is_eventually(sub { place_of_reader($standby) },
-		$standby->{quorum_name}, 'a reader stays if the current standby rejects it');
+	is_eventually(
+		sub { place_of_reader($standby) },
+		$standby->{quorum_name},
+		'a reader stays if the current standby rejects it');
 	$set_rules->($before);
 }
 is(http_status($standby, '/replica'), 200, 'the HTTP check accepts a standby that is far behind');
