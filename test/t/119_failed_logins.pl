@@ -119,7 +119,9 @@ my $advice = qr/hint: Add this line to pg_hba\.conf .*: \Q$rule\E$/m;
 for my $rules ('host all all all reject', 'host postgres all all reject')
 {
 	prepend_rules($rules);
-	like(output_of('status'), qr/$advice.*n1 +leader|n1 +leader.*$advice/s,
+	like(
+		output_of('status'),
+		qr/$advice.*n1 +leader|n1 +leader.*$advice/s,
 		"$rules: the socket is used, and the rule is named");
 	prepend_rules("local all all reject\n$rules");
 	like(output_of('status'), qr/could be reached.*$advice/s, '... which is also named without a socket');

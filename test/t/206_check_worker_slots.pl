@@ -170,7 +170,9 @@ raise_to(16, qr/\A\z/);
 
 sub states { return ask(1, q{SELECT string_agg(name || ' ' || state, ', ' ORDER BY name) FROM quorum.settings}) }
 
-start_with('-c work_mem=5MB -N 50 -c temp_buffers=2048 -c max_replication_slots=4 -c maintenance_work_mem=5MB -c max_worker_processes=12');
+start_with(
+	'-c work_mem=5MB -N 50 -c temp_buffers=2048 -c max_replication_slots=4 -c maintenance_work_mem=5MB -c max_worker_processes=12'
+);
 like(
 	output_of('settings', @here, qw(work_mem=32MB max_connections=80 temp_buffers=16MB --no-restart --yes)),
 	qr/^1 .*^ max_connections = 80 +all +overridden on n1\n.*^ temp_buffers = 16MB +all +\n.*The command line of n1 overrides work_mem/ms,
@@ -181,8 +183,13 @@ is( states(),
 $out = output_of('check', @here);
 like($out, qr/^WARN n1: work_mem is overridden by the command line/m, '... and check');
 my $advice = qr/command line overrides the configuration files\. Set/;
-like($out, qr/$advice max_connections=100 .*$advice max_worker_processes=16 /s, 'check advises changes of the command line');
-ask(1, q{SELECT pg_create_physical_replication_slot('s' || i) FROM generate_series(1, 4 - (SELECT count(*) FROM pg_replication_slots)) i});
+like(
+	$out,
+	qr/$advice max_connections=100 .*$advice max_worker_processes=16 /s,
+	'check advises changes of the command line');
+ask(1,
+	q{SELECT pg_create_physical_replication_slot('s' || i) FROM generate_series(1, 4 - (SELECT count(*) FROM pg_replication_slots)) i}
+);
 like(output_of('join', place(2), @settings, "\@$token"), qr/$advice max_replication_slots=9 /, '... and so does join');
 like(
 	output_of('init', @here, '--set=maintenance_work_mem=7MB', '--yes', "--token-file=$token"),
