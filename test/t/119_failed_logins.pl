@@ -127,7 +127,7 @@ for my $rules ('host all all all reject', 'host postgres all all reject')
 	like(output_of('status'), qr/could be reached.*$advice/s, '... which is also named without a socket');
 }
 prepend_rules('host all all all reject');
-like(output_of('init', "--token-file=$token"), qr/rejects the login of "pg_quorum status".*$advice/s, 'init warns');
+like(output_of('init', "--token-file=$token"), qr/this member rejects the login of "pg_quorum status".*$advice/s, 'init warns');
 like(output_of('status', '-d', 'shop'), qr/not in database "shop"/, '-d also applies to the socket');
 prepend_rules("$rule\nlocal all all reject\nhost all all all reject");
 like(output_of('status'), qr/\A(?!.*warning).*n1 +leader/s, 'the advised rule is enough');

@@ -260,7 +260,8 @@ socket_rejects_role(const char *directory, const char *port, const char *role, c
 						"dbname", dbname, NULL);
 
 	/* Only a verbose message has the SQLSTATE. */
-	if (PQstatus(conn) != CONNECTION_OK && !PQconnectionNeedsPassword(conn) && !PQconnectionUsedPassword(conn))
+	if (PQstatus(conn) != CONNECTION_OK && !PQconnectionNeedsPassword(conn) &&
+		!PQconnectionUsedPassword(conn))
 	{
 		(void) PQsetErrorVerbosity(conn, PQERRORS_VERBOSE);
 		PQreset(conn);
@@ -433,12 +434,14 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 		(void) connspec_advance_to_next_database(spec);
 	if (as_member)
 	{
-		spec->fallback = connspec_create_from_options(&(CommonOptions) {.host = host, .port = port}, NULL);
+		spec->fallback =
+			connspec_create_from_options(&(CommonOptions) {.host = host, .port = port}, NULL);
 		connspec_set_option(spec->fallback, "dbname", connspec_get_option(spec, "dbname"));
 		host = spec_choose_tcp_host(spec, &server);
 	}
 	else if (socket_rejects_role(host, port, common->username,
-								 common->dbname != NULL ? common->dbname : connspec_get_option(spec, "dbname")))
+								 common->dbname != NULL ? common->dbname :
+								 connspec_get_option(spec, "dbname")))
 		host = spec_prepare_tcp_host(spec, &server);
 	connspec_set_option(spec, "host", host);
 	connspec_set_option(spec, "hostaddr", NULL);

@@ -653,7 +653,8 @@ query_in_each_database(Survey *survey, bool use_socket)
 	const char *first = connspec_get_option(spec, "dbname");
 	const char *candidate = NULL;
 
-	for (query_endpoints(survey); survey->reference == NULL && spec->databases != NULL; query_endpoints(survey))
+	for (query_endpoints(survey); survey->reference == NULL && spec->databases != NULL;
+		 query_endpoints(survey))
 	{
 		const char *name = connspec_get_option(spec, "dbname");
 		bool		comes_again = strstr(spec->databases, psprintf("\n%s\n", name)) != NULL;
@@ -663,7 +664,8 @@ query_in_each_database(Survey *survey, bool use_socket)
 			answer = permits_next_database(&endpoints->list[i]) ? &endpoints->list[i] : NULL;
 		if (answer == NULL || interrupted())
 			break;
-		if (use_socket && !comes_again && answer->step == STEP_CONNECT && !endpoint_lacks_extension(answer))
+		if (use_socket && !comes_again && answer->step == STEP_CONNECT &&
+			!endpoint_lacks_extension(answer))
 		{
 			const Endpoint *socket = query_via_local_socket(survey);
 

@@ -134,8 +134,8 @@ warn_if_own_login_is_rejected(const char *directory, const char *dbname)
 {
 	Endpoints  *endpoints = pg_malloc0(sizeof(Endpoints));
 	const Endpoint *local = &endpoints->list[0];
-	ConnSpec   *spec = connspec_create_from_options(&(CommonOptions) {.directory = directory, .no_prompt = true},
-													endpoints);
+	CommonOptions common = {.directory = directory, .no_prompt = true};
+	ConnSpec   *spec = connspec_create_from_options(&common, endpoints);
 
 	connspec_set_database(spec, dbname);
 	endpoints_connect_and_query_all(endpoints, spec, "SELECT 1");

@@ -698,7 +698,8 @@ leader_config_print_differences(const Clone *clone)
 			leader.effective.names[i - here->count];
 
 		if (!matches(IDENTITY_SETTINGS, name) && settings_get(&leader.cluster_wide, name) == NULL &&
-			!(matches("listen_addresses", name) && is_same_value(settings_get(here, name), clone->listen_addresses)) &&
+			!(matches("listen_addresses", name) &&
+			  is_same_value(settings_get(here, name), clone->listen_addresses)) &&
 			!is_equivalent(settings_get(here, name), settings_get(&clone->leader_settings, name)) &&
 			!is_equivalent(settings_get(here, name), settings_get(&leader.effective, name)))
 			settings_put(&differing, name, "");

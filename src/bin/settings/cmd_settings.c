@@ -101,7 +101,8 @@ print_setting_row(const Survey *survey, const MemberValues *states, const PGresu
 	const char *restart = member_settings_list_members_in_state(survey, states, rows, row, "needs restart");
 	const char *differs = member_settings_list_members_in_state(survey, states, rows, row, "differs");
 	const char *behind = member_settings_list_members_in_state(survey, states, rows, row, "behind");
-	const char *overridden = member_settings_list_members_in_state(survey, states, rows, row, "overridden");
+	const char *overridden =
+		member_settings_list_members_in_state(survey, states, rows, row, "overridden");
 	const char *keeps = member_settings_find_state_by_prefix(survey, states, rows, row, "keeps ");
 	const char *replays = member_settings_find_state_by_prefix(survey, states, rows, row, "replays with ");
 	char	   *setting = psprintf("%s = %s", name, result_field(rows, row, "value"));

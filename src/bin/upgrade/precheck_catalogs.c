@@ -327,8 +327,8 @@ static const CatalogCheck cluster_checks[] = {
  * NULL for a cluster-level check.
  */
 static void
-report_check_findings(UpgradeEnv *env, PGconn *conn, const CatalogCheck *check, const char *database,
-					  const PGresult *rows)
+report_check_findings(UpgradeEnv *env, PGconn *conn, const CatalogCheck *check,
+					  const char *database, const PGresult *rows)
 {
 	PQExpBuffer names = createPQExpBuffer();
 	PQExpBuffer command = createPQExpBuffer();
@@ -347,7 +347,8 @@ report_check_findings(UpgradeEnv *env, PGconn *conn, const CatalogCheck *check, 
 		appendPQExpBuffer(names, "%s%.*s", i > 0 ? ", " : "", (int) length, found);
 		if (is_setting)
 			appendPQExpBuffer(command, " %s", shell_quote_word(found + length + 1));
-		on_command_line |= is_setting && setting_is_on_command_line(conn, pnstrdup(found, strcspn(found, " ")));
+		on_command_line |= is_setting &&
+			setting_is_on_command_line(conn, pnstrdup(found, strcspn(found, " ")));
 	}
 	if (is_setting)
 		appendPQExpBufferStr(command, "\" ");

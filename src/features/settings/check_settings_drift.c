@@ -60,7 +60,8 @@ pgq_settings_find_override(const char *name, const char *wanted, const char **re
 		if (pgq_config_values_equal(name, GetConfigOption(name, false, false), wanted))
 			return NULL;
 	}
-	else if (guc != NULL && guc->reset_source == PGC_S_OVERRIDE && guc->reset_scontext == PGC_POSTMASTER)
+	else if (guc != NULL && guc->reset_source == PGC_S_OVERRIDE &&
+			 guc->reset_scontext == PGC_POSTMASTER)
 	{
 		value = GetConfigOptionResetString(name);
 		source = "pg_quorum";
@@ -84,7 +85,8 @@ report_setting_drift(PgqReportFinding found, const PgqBroadcastItem *setting,
 	if (source != NULL)
 		found("warning", psprintf("The cluster-wide value is %s.", setting->value), remedy,
 			  "%s is overridden by %s", setting->name, source);
-	if (source != NULL || (file_value != NULL && pgq_config_values_equal(setting->name, file_value, setting->value)))
+	if (source != NULL ||
+		(file_value != NULL && pgq_config_values_equal(setting->name, file_value, setting->value)))
 		return;
 	found("warning",
 		  file_value == NULL ?
