@@ -122,7 +122,8 @@ print_setting_row(const Survey *survey, const MemberValues *states, const PGresu
 			   replays + strlen("replays with "),
 			   member_settings_list_members_in_state(survey, states, rows, row, replays));
 	if (overridden != NULL)
-		printf("%s overridden on %s", restart != NULL || differs != NULL || behind != NULL || replays != NULL ? ";" : "",
+		printf("%s overridden on %s",
+			   restart != NULL || differs != NULL || behind != NULL || replays != NULL ? ";" : "",
 			   overridden);
 	if (result_field(rows, row, "exceptions") != NULL)
 		printf(" (set separately for %s)", result_field(rows, row, "exceptions"));
