@@ -40,6 +40,13 @@ command_or_bail('init', '--initdb', place(1), @settings, '--set=wal_keep_size=1G
 my $has_includes = ask(1, 'SHOW server_version_num') >= 160000;
 my @files = ('postgresql.conf', $has_includes ? qw(pg_hba.conf pg_ident.conf) : ());
 
+chmod 0300, directory(1) . '/pg_quorum';
+like(
+	run('join', place(3)),
+	qr/^1 .*could not ask the leader/s,
+	'a leader whose damage marks are unreadable is not copied');
+chmod 0700, directory(1) . '/pg_quorum';
+
 # ---- include_if_exists ----
 
 add(1, $_, $_ eq 'postgresql.conf' ? "include_if_exists 'absent.conf'\n" : "include_if_exists absent.conf\n")

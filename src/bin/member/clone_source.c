@@ -95,13 +95,21 @@ add_standbys(const Join *join, const Survey *survey, bool same_site, const Membe
 
 /*
  * Log an error and return false if the leader's pages may be ahead of its WAL (rule P16).  No test
- * would find that damage in a copy.
+ * would find that damage in a copy.  A role that was set up by hand may be unable to ask.
  */
 bool
 join_check_leader_can_be_copied(const Survey *survey)
 {
+	static const char may_ask_sql[] =
+		"SELECT pg_catalog.has_function_privilege('pg_catalog.pg_ls_dir(text, boolean, boolean)',"
+		" 'EXECUTE')";
 	const char *damage = member_query_damage(survey, survey->leader);
 
+	if (damage == NULL &&
+		!is_same_value(query_value_if_possible(survey->leader->endpoint, may_ask_sql,
+											   survey->spec->timeout_ms), "f"))
+		return refuse("could not ask the leader \"%s\" whether its data are damaged",
+					  "See the log of that server, and run this command again.", survey->leader->name);
 	return damage == NULL || strstr(damage, "pages_ahead") == NULL ||
 		refuse("the leader \"%s\" has lost WAL, so a copy of its data may be corrupt",
 			   "Repair it first; see \"Voters have lost WAL\" in the manual.", survey->leader->name);
