@@ -71,7 +71,7 @@ for my $hook (qw(shmem_request_hook WalReceiverFunctions))
 {
 	my $library = QuorumPreload::library('replacing', $code, "-I$headers", '-D_GNU_SOURCE', "-DREPLACE_$hook");
 
-	# After a clean shutdown of a standby, pg_ctl 17 and later reports a failed start as a reached recovery target.
+	# After a clean shutdown of a standby, pg_ctl 18 and later reports a failed start as a reached recovery target.
 	$standby->stop('immediate');
 	$standby->append_conf('postgresql.auto.conf', "shared_preload_libraries = 'pg_quorum, $library'");
 	$offset = $cluster->log_size($standby);
