@@ -68,27 +68,32 @@ hint_for_password_failure(const ConnSpec *spec, const char *role)
 					role);
 }
 
-/* Return a hint with the pg_hba.conf rule that admits this connection. */
-static const char *
-hint_for_missing_rule(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
+/* Return a hint with the pg_hba.conf rule that admits a connection that has failed with "error". */
+const char *
+hint_for_missing_rule(PGconn *conn, const char *error)
 {
-	const char *mode = connspec_get_option(spec, "sslmode");
-	bool		needs_tls = is_same_value(mode, "require") || (mode != NULL && strstr(mode, "verify") == mode);
-	const char *address = source_address_for(PQhostaddr(e->conn), NULL);
+	PQconninfoOption *options = PQconninfo(conn);
+	const char *address = source_address_for(PQhostaddr(conn), NULL);
+	bool		needs_tls = false;
+
+	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
+		needs_tls |= strcmp(o->keyword, "sslmode") == 0 && o->val != NULL &&
+			(strcmp(o->val, "require") == 0 || strstr(o->val, "verify") == o->val);
+	PQconninfoFree(options);
 
 	/* After network address translation, the server's message has another address than ours. */
-	if (address != NULL && error_contains(e, "pg_hba.conf") && !error_contains(e, address))
+	if (address != NULL && strstr(error, "pg_hba.conf") != NULL && strstr(error, address) == NULL)
 		address = NULL;
 	return psprintf("Add this line to pg_hba.conf of that server, before the other rules, and reload it: %s",
-					hba_format_rule(needs_tls ? "hostssl" : "host", dbname, role, address));
+					hba_format_rule(needs_tls ? "hostssl" : "host", PQdb(conn), PQuser(conn), address));
 }
 
 /* Return a hint for an authorization failure (SQLSTATE class 28) other than a wrong password. */
 static const char *
-hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role, const char *dbname)
+hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role)
 {
 	if (error_contains(e, "pg_hba.conf"))
-		return hint_for_missing_rule(spec, e, role, dbname);
+		return hint_for_missing_rule(e->conn, e->error);
 	if (endpoint_error_concerns_certificate(spec, e))
 		return !uses_member_login(spec) ?
 			"Specify a client certificate that the server accepts, with sslcert and sslkey in -d." :
@@ -99,7 +104,7 @@ hint_for_auth_failure(const ConnSpec *spec, const Endpoint *e, const char *role,
 
 	/* A rule for other clients has matched, with a method such as ident or ldap. */
 	if (strstr(PQerrorMessage(e->conn), "LOCATION:  auth_failed,") != NULL)
-		return hint_for_missing_rule(spec, e, role, dbname);
+		return hint_for_missing_rule(e->conn, e->error);
 	return psprintf("Role \"%s\" needs the attributes LOGIN and REPLICATION. \"%s init\" creates this role.", role, progname);
 }
 
@@ -110,7 +115,7 @@ hint_for_sqlstate(const ConnSpec *spec, const Endpoint *e, const char *role, con
 	if (strcmp(e->sqlstate, "28P01") == 0)
 		return hint_for_password_failure(spec, role);
 	if (strncmp(e->sqlstate, "28", 2) == 0)
-		return hint_for_auth_failure(spec, e, role, dbname);
+		return hint_for_auth_failure(spec, e, role);
 	if (strcmp(e->sqlstate, "3D000") == 0 && spec->source == FROM_TOKEN)
 		return psprintf("The database in the token no longer exists. Print a new token with \"%s "
 						"token\" on a member.", progname);

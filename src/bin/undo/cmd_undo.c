@@ -65,7 +65,10 @@ report_unreachable_learners(const Survey *survey)
 		if (!denied)
 			hint = "If this is a delayed standby, start it: it still has the lost data. Otherwise "
 				   "restore a backup into an empty directory, and use --restored=DIRECTORY.";
-		if (member->denied)
+		if (member->denied && strstr(member->error, "pg_hba.conf") != NULL)
+			hint = "Add a rule for this role and host to pg_hba.conf of that member, before the other "
+				   "rules, and reload it.";
+		else if (member->denied)
 			hint = "A delayed standby still has the roles and passwords of the time up to which it "
 				   "has replayed. Use a role and password that were valid then.";
 		denied |= member->denied;

@@ -369,37 +369,51 @@ parse_rejected_client_address(const char *message)
 	return count > 1 ? address : NULL;
 }
 
-static bool
-add_hba_rule(PGconn *leader, const char *databases, const char *host)
+static char *
+format_hba_rule(const char *databases, const char *host)
 {
 	bool		is_name = strspn(host, "0123456789abcdef.:") != strlen(host);
 	const char *mask = is_name ? "" : strchr(host, ':') != NULL ? "/128" : "/32";
-	char	   *rule = psprintf("host %s " UPGRADE_NAME " %s%s scram-sha-256", databases, host, mask);
-	const char *values[] = {rule};
-	PGresult   *result = query_checked(leader, "SELECT quorum.hba_add($1)", 1, values, STATEMENT_TIMEOUT_MS);
 
-	PQclear(result);
-	return result != NULL;
+	return psprintf("host %s " UPGRADE_NAME " %s%s scram-sha-256", databases, host, mask);
 }
 
 /*
- * Add cluster-wide HBA rules that admit the upgrade role from "address", and from each member's
- * host, since the new cluster's leader may later run on any of them.
+ * Return HBA rules, one per line, that admit the upgrade role from "address", and from each
+ * member's host, since the new cluster's leader may later run on any of them.
  */
-static bool
-add_hba_rules_for_role(const UpgradeState *upgrade, const char *address)
+static char *
+format_hba_rules_for_role(const UpgradeState *upgrade, const char *address)
 {
-	PGconn	   *leader = upgrade->env.leader;
+	char	   *rules = psprintf("%s\n%s", format_hba_rule("all", address),
+								 format_hba_rule("replication", address));
 
-	printf("adding cluster-wide pg_hba.conf rules for role \"" UPGRADE_NAME "\"\n");
-	if (!add_hba_rule(leader, "all", address) || !add_hba_rule(leader, "replication", address))
-		return false;
 	for (int i = 0; i < upgrade->survey->count; i++)
 	{
 		const char *host = upgrade->survey->members[i].host;
 
-		if (strcmp(host, address) != 0 && !add_hba_rule(leader, "all", host))
+		if (strcmp(host, address) != 0)
+			rules = psprintf("%s\n%s", rules, format_hba_rule("all", host));
+	}
+	return rules;
+}
+
+/* Add those rules as cluster-wide rules. */
+static bool
+add_hba_rules_for_role(const UpgradeState *upgrade, const char *address)
+{
+	char	   *rules = format_hba_rules_for_role(upgrade, address);
+
+	printf("adding cluster-wide pg_hba.conf rules for role \"" UPGRADE_NAME "\"\n");
+	while (rules != NULL)
+	{
+		const char *values[] = {strsep(&rules, "\n")};
+		PGresult   *result = query_checked(upgrade->env.leader, "SELECT quorum.hba_add($1)", 1, values,
+										   STATEMENT_TIMEOUT_MS);
+
+		if (result == NULL)
 			return false;
+		PQclear(result);
 	}
 	return true;
 }
@@ -433,9 +447,10 @@ ensure_role_can_connect(const UpgradeState *upgrade, const Member *member, const
 		if (i == LOGIN_RETRY_SECONDS * 5 - 1)
 		{
 			pg_log_error("role \"" UPGRADE_NAME "\" cannot connect to \"%s\": %s", member->name, message);
-			if (strstr(message, "pg_hba.conf") != NULL)
-				pg_log_error_hint("A rule in pg_hba.conf on that server rejects the role. Allow it "
-								  "to connect from this host.");
+			if (address != NULL)
+				pg_log_error_hint("A member's own rules precede the cluster-wide rules. Add these lines "
+								  "to pg_hba.conf of each member, before the other rules, and reload it:\n%s",
+								  format_hba_rules_for_role(upgrade, address));
 		}
 		free(message);
 		pg_usleep(200 * 1000);
