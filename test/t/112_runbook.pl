@@ -5,7 +5,6 @@
 # QuorumArchiveFillsDisk (400).
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use FindBin;
 use HTTP::Tiny;
 use PostgreSQL::Test::Cluster;

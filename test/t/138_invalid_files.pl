@@ -4,7 +4,6 @@
 # as a standby, so it must continue with its current settings if the files are invalid.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 
 my $key = PostgreSQL::Test::Utils::tempdir() . '/server.key';
 PostgreSQL::Test::Utils::system_log(

@@ -6,7 +6,6 @@
 # Patroni's own switchover.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use JSON::PP ();
 use List::Util qw(first);
 use QuorumByCommand qw(:DEFAULT command pg_ctl);

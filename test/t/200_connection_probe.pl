@@ -3,7 +3,6 @@
 # failover, both it and the waiting leader must report the reason.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use HTTP::Tiny;
 use PostgreSQL::Test::Cluster;
 use QuorumAlerts;

@@ -2,7 +2,6 @@
 # quorum.clone_command restores a pgBackRest backup.  Also test "pg_quorum check --data".
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumByCommand;
 use QuorumPreload;
 

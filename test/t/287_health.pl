@@ -3,7 +3,6 @@
 # starting, or has no leader.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumAdvice;
 use JSON::PP;
 use QuorumByCommand;

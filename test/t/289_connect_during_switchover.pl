@@ -5,7 +5,6 @@
 # between transactions.  SEARCHES=2 lists each server twice in the connection string.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use Fcntl qw(F_SETFD);
 use FindBin;
 use IO::Socket::INET;

@@ -6,7 +6,6 @@
 # clock runs at its normal speed.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use FindBin;
 use List::Util qw(max);
 use QuorumRecipes;

@@ -5,7 +5,6 @@
 # because 100 simultaneous reconnections overload two cores that are shared with other tests.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use FindBin;
 use List::Util qw(max);
 use Time::HiRes qw(time);

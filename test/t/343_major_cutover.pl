@@ -3,7 +3,6 @@
 # users' subscriptions and materialized views.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumByCommand;
 use QuorumMajorUpgrade;
 use Time::HiRes qw(usleep);

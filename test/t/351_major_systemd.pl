@@ -6,7 +6,6 @@
 # timeout.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumByCommand;
 use QuorumMajorUpgrade;
 

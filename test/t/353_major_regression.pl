@@ -2,7 +2,6 @@
 # of object.  Set REGRESSION to the src/test/regress directory of the PostgreSQL version under test.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumByCommand;
 use QuorumMajorUpgrade;
 

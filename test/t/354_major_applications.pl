@@ -2,7 +2,6 @@
 # them while the upgraded copy is replicating.  APPLICATIONS=1 test/install-deps.sh installs them.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumByCommand;
 use QuorumMajorUpgrade;
 

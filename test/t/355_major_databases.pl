@@ -2,7 +2,6 @@
 # DATABASES=300 make test ONLY=355, or DATABASES=1 TABLES=10000.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumByCommand;
 use QuorumMajorUpgrade;
 use Time::HiRes qw(time);

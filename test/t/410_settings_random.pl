@@ -4,7 +4,6 @@
 
 use QuorumDelayed;
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use Time::HiRes ();
 
 # DRAWS=N makes N changes, with a random seed and an additional delayed standby.

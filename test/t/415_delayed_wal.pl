@@ -1,7 +1,6 @@
 # Test that a delayed standby obtains its WAL from the leader, from another member or from the archive.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumArchive;
 
 my $archive = QuorumArchive->new;

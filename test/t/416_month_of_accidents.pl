@@ -2,7 +2,6 @@
 # those accidents, and one command on any host must recover each table.  DAYS=30 ACCIDENTS=10 SEED=1 simulates a month.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumArchive;
 use QuorumByCommand qw(:DEFAULT command_output);
 use QuorumPreload;

@@ -3,7 +3,6 @@
 # touch that member's tablespaces.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumByCommand;
 
 my $base = PostgreSQL::Test::Utils::tempdir();

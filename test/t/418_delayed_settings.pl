@@ -2,7 +2,6 @@
 # configuration tables are hours out of date.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use POSIX ();
 use QuorumByCommand qw(:DEFAULT command_output command_or_bail);
 

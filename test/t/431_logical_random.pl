@@ -7,7 +7,6 @@
 # has at the end.  For a long run: make test-run ONLY=431 ROUNDS=50 SEED=n
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use POSIX ();
 use PostgreSQL::Test::Cluster;
 use Time::HiRes qw(usleep);

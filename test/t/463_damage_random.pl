@@ -5,7 +5,6 @@
 # only on its number, so SEED=n repeats it alone.  See docs/internals/long-tests.md.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumByCommand;
 use Digest::MD5 qw(md5);
 use File::Path qw(remove_tree);

@@ -3,7 +3,6 @@
 # witness, so each member has only one other copy.  LOAD_CHECKS=n repeats the check under load n times.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 
 my $cluster = QuorumCluster->new('lost', nodes => 2, conf => "autovacuum = off\nshared_buffers = 2MB");
 my ($n1, $n2) = $cluster->nodes;

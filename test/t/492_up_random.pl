@@ -4,7 +4,6 @@
 # DRAWS=200 SEED=1 runs trials 1 to 200.  The faults of a trial depend only on its number; their exact timing varies.
 
 use QuorumTest;
-use QuorumLease ms => 1000;    # not yet tried with the default
 use QuorumByCommand;
 use QuorumUp;
 use List::Util qw(any shuffle uniq);
