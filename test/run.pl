@@ -8,7 +8,7 @@
 #
 # usage: run.pl [NAME …]     only these: "sql", or the number of a program in test/t
 #        run.pl              the full suite (make test EXTENDED=1)
-#        run.pl --root DIR [NAME …]    builds and installs nothing: the servers are those of this copy of PostgreSQL.
+#        run.pl --root DIR [NAME …]    installs nothing: the servers are those of this copy of PostgreSQL.
 #                            Without a name: the unit tests, the scenarios, the SQL tests and test/t/quick (make test).
 #        SKIP_QUICK=1        leaves the SQL tests and test/t/quick out of the full suite, after "make test" has run them
 #        LONG=1              also includes the programs of test/t/long, and more seeds
@@ -494,6 +494,13 @@ sub installed
 	  && command('the drill\'s client builds', @quiet, 'writer');
 }
 
+# The temporary installation is complete, except for the libraries of other releases.
+sub upgrade_built
+{
+	my @upgrade = upgrade_targets();
+	return !@upgrade || command('the libraries of an upgrade build', @quiet, "-j$cores", @upgrade);
+}
+
 sub with_servers
 {
 	my $pgxs = pg_config('pgxs');
@@ -507,7 +514,7 @@ sub with_servers
 	$ENV{TMPDIR} ||= in_memory() ? '/dev/shm' : '/tmp';
 	($workspace, my $root_copy) = QuorumNodes::open_workspace('test', $root // (),
 		grep { -e } qw(sql expected test build/drill/writer control docs src Makefile),
-		defined $root ? () : qw(build/next/pg_quorum.so build/released build/older));
+		upgrade_targets() ? qw(build/next/pg_quorum.so build/released build/older) : ());
 	my $server_bindir = defined $root ? "$root_copy$bindir" : $bindir;
 	chdir $workspace;
 	link_client_files($root_copy) if defined $root;
@@ -523,18 +530,18 @@ sub with_servers
 	$ENV{PG_TEST_PORT_DIR} = "$workspace/ports";                    # two at a time never take the same
 	$ENV{PG_TEST_NOCLEAN} = 1;                                      # clear_away() does it
 	mkdir($ENV{TMPDIR} = "$workspace/tmp");
-	mkdir($ENV{QUORUM_INITDB} = "$workspace/initdb");               # QuorumCluster
+	mkdir($ENV{QUORUM_INITDB} = "$workspace/initdb");               # QuorumStrict
 	tap([ map { [ "test/t/$_.pl", 'env', places_of($_), 'perl', "$workspace/test/perl/cpu.pl", $time_limit, 'perl', "$workspace/test/t/$_.pl" ] } @programs ], $jobs, \&show_logs);
 	record_seconds($record) if $record;
 	return;
 }
 
-# Some programs compile a client, with the headers and libraries that the pg_config of the copy names.
+# Some programs compile a client or run make, with the headers, libraries and PGXS that the pg_config of the copy names.
 sub link_client_files
 {
 	my ($copy) = @_;
 
-	for my $directory (map { pg_config($_) } qw(includedir includedir-server libdir))
+	for my $directory (map({ pg_config($_) } qw(includedir includedir-server libdir)), pg_config('pkglibdir') . '/pgxs')
 	{
 		File::Path::make_path("$copy$directory" =~ s{/[^/]*$}{}r);
 		next if symlink($directory, "$copy$directory");
@@ -685,7 +692,7 @@ sub report_skipped
 	return;
 }
 
-my $built = defined $root || installed();
+my $built = defined $root ? upgrade_built() : installed();
 unit_tests_and_scenarios() if $quick;
 if (@only || $quick) { with_servers() if $built }
 elsif (!$built) { style() }

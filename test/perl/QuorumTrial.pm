@@ -33,7 +33,8 @@ my $PATIENCE_SECONDS = 10;    # minimum timeout for operations that should fail
 # has failed.
 my $WORKLOAD = 'template1';
 
-my ($root, $database, @members, %installed);
+my ($root, $database, @members);
+my ($installation, %installed);    # the directory that contains PostgreSQL's directories, and their paths within it
 my $slowest_seconds = 0;
 
 # ---- methods of a member --------------------------------------------------------------------
@@ -158,12 +159,12 @@ sub install
 	for my $directory (values %installed)
 	{
 		make_path("$prefix$directory");
-		symlink $_, "$prefix$_" for glob "$directory/*";
+		symlink $_, $prefix . substr($_, length $installation) for glob "$installation$directory/*";
 	}
 	for my $name (qw(postgres pg_ctl pg_quorum))
 	{
 		unlink $member->program($name);
-		must('cp', "$installed{bindir}/$name", $member->program($name));
+		must('cp', "$installation$installed{bindir}/$name", $member->program($name));
 	}
 	$member->{installation_changed} = 0;
 	return;
@@ -534,6 +535,10 @@ sub main
 	local @SIG{qw(INT TERM)} = (sub { exit 1 }) x 2;
 	local $| = 1;
 	%installed = map { $_ => must('pg_config', "--$_") =~ s/\n//r } qw(bindir pkglibdir sharedir);
+
+	# Short paths keep the server's messages below the length at which they are truncated.
+	($installation) = join("\n", values %installed) =~ m{\A(.*)/.*\n\1/.*\n\1/};
+	substr($_, 0, length $installation, '') for values %installed;
 	@members = map {
 		bless {
 			id => $_,
