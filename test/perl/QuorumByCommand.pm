@@ -3,7 +3,7 @@
 #
 # PostgreSQL::Test::Cluster knows nothing of them: they are told and asked by programs, through
 # their sockets.  When the test ends those that are left are killed; if it failed, with the ends
-# of their logs.
+# of their logs.  A server that "pg_quorum init --initdb" creates has the configuration of QuorumStrict.
 package QuorumByCommand;
 
 use strict;
@@ -16,6 +16,7 @@ use PostgreSQL::Test::Utils;
 use QuorumLease;
 use QuorumProcesses;
 use QuorumQuery;
+use QuorumStrict;
 use Test::More;
 use Time::HiRes qw(time usleep);
 
@@ -72,6 +73,25 @@ sub log_of
 	return -e $file ? slurp_file($file, $offset // 0) : '';
 }
 
+# If the command is "pg_quorum init --initdb" for a new node, run its initdb first, and make the result strict.  The
+# command then continues as after an interruption, and has to add all rules that the members need.
+sub _prepare_strict_server
+{
+	my (@command) = @_;
+	my %after = map { $command[ $_ - 1 ] => $command[$_] } 1 .. $#command;
+	my $directory = $after{'-D'};
+
+	return if !QuorumStrict::is_used() || !grep { $_ eq '--initdb' } @command;
+	return if !grep { $_ eq ($directory // '') && !-e } map { directory($_) } 1 .. $count;
+	QuorumStrict::initdb(
+		$directory, qw(-k -N --auth-local=peer --auth-host=scram-sha-256 -U),
+		$after{'-U'} // $QuorumStrict::superuser,
+		grep { /^--(?:locale|lc-|icu-|encoding|text-search|wal|allow-group)/ } @command);
+	QuorumStrict::write_rules($directory, "local all $QuorumStrict::superuser peer");
+	append_to_file("$directory/pg_quorum.founding", '');
+	return;
+}
+
 # Exit code, standard output and standard error of a command; a reference first is what it reads.
 sub run_it
 {
@@ -79,6 +99,7 @@ sub run_it
 	my $input = ref $command[0] ? ${ shift @command } : '';
 	my ($out, $err) = ('', '');
 
+	_prepare_strict_server(@command);
 	IPC::Run::run(\@command, '<', \$input, '>', \$out, '2>', \$err, IPC::Run::timeout(400));
 	return ($? >> 8, $out, $err);
 }

@@ -11,7 +11,8 @@ QuorumCluster - a pg_quorum cluster of real servers for TAP tests
   my $new = $cluster->wait_for_leader(not => $old);
 
 The cluster is encrypted unless C<< encrypt => 0 >> is given.  The option C<conninfo> is appended
-to quorum.conninfo.
+to quorum.conninfo.  The servers have the configuration of QuorumStrict, and admit members from
+C<network>, by default 127.0.0.1/32.
 
 Waits are for conditions, with a limit; nothing sleeps in the hope that something
 has happened.  When a test fails, the end of every server log is printed.
@@ -33,6 +34,7 @@ use QuorumLease;
 use QuorumProcesses;
 use QuorumQuery;
 use QuorumSession;
+use QuorumStrict;
 use QuorumWitness;
 use Test::More;
 use Time::HiRes qw(time usleep);
@@ -40,6 +42,7 @@ use Time::HiRes qw(time usleep);
 my %encrypted = (secret => 'pgq2-secret:' . '5a' x 32, secret_file => 'pgsql_tmp.quorum/secret',
 	conninfo => 'sslmode=require gssencmode=disable sslrootcert=pgsql_tmp.quorum/root.crt');
 my %clear_text = (secret => 'a secret that only the tests of this cluster know', secret_file => 'pg_quorum.secret', conninfo => '');
+my $proxy_role = 'quorum_members_log_in_by_this_name_with_the_session_of_a_client';
 my @clusters;
 
 # For TLS, libpq looks for client certificates in the home directory, which may still be that of root.
@@ -57,6 +60,7 @@ sub new
 		conf => $options{conf} // '',
 		more_conninfo => $options{conninfo},
 		host => $options{host} // '127.0.0.1',
+		network => $options{network} // '127.0.0.1/32',
 		inside => $options{inside},    # what the command of a server begins with: QuorumSites
 		past => $options{past},    # given the first server before it has been started
 	}, $class;
@@ -150,34 +154,24 @@ $self->{conf}
 	$self->wait_for_leader;
 }
 
-# initdb makes the same each time, but for the identifier of the system, and takes a second: where
-# run.pl has named a place it runs once for its options, and what it made is copied.  The clusters of a
-# program are different systems.
+# Create the data directory of the first server.  The socket is for the test's clients and base backups.  The rules for
+# TCP are those that "pg_quorum init" would write, if the superuser were the members' role.
 sub _initdb
 {
 	my ($self, $node, %options) = @_;
-	my $made = join ' ', scalar @clusters, @{ $options{extra} };
-
-	return $node->init(%options) if !$ENV{QUORUM_INITDB} || $made =~ m{/};
-	$made = "$ENV{QUORUM_INITDB}/$made";
-	open(my $lock, '>', "$made.lock") or croak "$made.lock: $!";
-	flock($lock, LOCK_EX) or croak "flock: $!";
+	my $run = \&PostgreSQL::Test::Utils::system_or_bail;
 
 	no warnings 'redefine';
-	my $run = \&PostgreSQL::Test::Utils::system_or_bail;
 	local *PostgreSQL::Test::Utils::system_or_bail = sub {
 		my ($program) = @_;
 		return $run->(@_) if $program ne 'initdb';
-		if (!-e $made)
-		{
-			$run->(@_);
-			_drop_comments($node->data_dir . '/postgresql.conf');
-			$run->('cp', '-a', $node->data_dir, "$made.new");
-			return rename("$made.new", $made) || croak "$made: $!";
-		}
-		return $run->('cp', '-a', $made, $node->data_dir);
+		return QuorumStrict::initdb($node->data_dir, qw(-A trust -N), @{ $options{extra} });
 	};
-	return $node->init(%options);
+	$node->init(%options);
+	_drop_comments($node->data_dir . '/postgresql.conf');
+	return QuorumStrict::write_rules($node->data_dir, 'local all all trust',
+		"local replication $QuorumStrict::superuser trust",
+		map { "host $_ $self->{network} trust" } "replication $QuorumStrict::superuser", "postgres $QuorumStrict::superuser", "all $proxy_role");
 }
 
 # Servers and commands parse this file very often, and nearly all of it is comments.

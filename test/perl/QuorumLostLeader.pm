@@ -24,7 +24,8 @@ our @EXPORT = qw(three streams start lose_leader);
 sub three
 {
 	my (@with) = @_;
-	my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', place(1), @settings, @with, "--token-file=$token");
+	my ($rc, $out, $err) = run_it('pg_quorum', 'init', '--initdb', '--allow=127.0.0.1/32', place(1), @settings, @with,
+		"--token-file=$token");
 
 	is($rc, 0, 'init') or BAIL_OUT($out . $err . log_of(1));
 	for my $number (2, 3)

@@ -17,6 +17,7 @@ use QuorumDumps;
 use QuorumPreload;
 use QuorumQuery;
 use QuorumRows;
+use QuorumStrict;
 use Test::More;
 
 sub major { my ($major) = `pg_config --version` =~ /(\d+)/; return $major }
@@ -197,6 +198,7 @@ sub cluster
 
 	# PostgreSQL 16 cannot pose as 17, because the upgrade would then set event_triggers, which 16 lacks.
 	plan skip_all => why_not() if !$release && major() == 16;
+	QuorumStrict->import(without => ['final_reject']);    # it would hide the cluster-wide rules that the upgrade adds
 	my @initdb = unusual_settings();
 	my $http = '--http=127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port();
 	is( (run_it(

@@ -35,7 +35,7 @@ sub make_cluster
 	my (@init_options) = @_;
 	my @all = (@settings, '--set=log_statement=all', '--set=wal_keep_size=1GB');
 
-	succeeds('init', '--initdb', place(1), @all, @init_options, "--token-file=$token");
+	succeeds('init', '--initdb', '--allow=127.0.0.1/32', place(1), @all, @init_options, "--token-file=$token");
 	ask(1, 'CREATE TABLE t (n int)');
 	succeeds('join', place(2), @all, "\@$token");
 	succeeds('join', place($delayed), @all, '--delay=10h', "\@$token");

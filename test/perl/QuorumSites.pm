@@ -93,15 +93,11 @@ sub inside { my ($self, $site) = @_; return ('nsenter', "--net=/proc/$self->{pid
 sub options
 {
 	my ($self, $conf) = @_;
-	my $past = sub {
-		PostgreSQL::Test::Utils::append_to_file($_[0]->data_dir . '/pg_hba.conf',
-			"host all,replication all 10.97.0.0/16 trust\n");
-	};
 
 	return (
 		host => $self->address('east'),
 		inside => [ $self->inside('east') ],
-		past => $past,
+		network => '10.97.0.0/16',
 		conf => "listen_addresses = '*'\n" . ($conf // ''));
 }
 

@@ -10,6 +10,7 @@ use Exporter 'import';
 use FindBin;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
+use QuorumStrict admit => ['host postgres app 127.0.0.1/32 trust'];    # for start_writer()
 use Symbol ();
 use Test::More;
 

@@ -7,6 +7,8 @@
 use QuorumTest;
 use QuorumByCommand;
 use QuorumPreload;
+use QuorumStrict admit =>
+  [ 'local all app trust', 'host all app 127.0.0.1/32 trust', 'host all fresh 127.0.0.1/32 scram-sha-256' ];
 
 my $recordings = PostgreSQL::Test::Utils::tempdir();
 my $recorder = QuorumPreload::library('recorder', <<'C', qq{-DRECORDING="$recordings/traffic"});
@@ -141,13 +143,7 @@ sub revealed_by
 	unlink "$recordings/traffic";
 	succeeds('pg_quorum', 'init', '--initdb', place($first), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
 		@options);
-	my $hba = directory($first) . '/pg_hba.conf';
-	my $rules = slurp_file($hba);
-	unlink $hba;
-	append_to_file($hba,
-		"local all app trust\n${rules}host all app 127.0.0.1/32 trust\nhost all fresh 127.0.0.1/32 scram-sha-256\n" =~
-		  s/^host +all +all .*//gmr);
-	ask($first, q{CREATE ROLE app LOGIN; CREATE TABLE t AS SELECT 'row-before-join'::text; SELECT pg_reload_conf()});
+	ask($first, q{CREATE ROLE app LOGIN; CREATE TABLE t AS SELECT 'row-before-join'::text});
 	succeeds('pg_quorum', 'join', place($_), "--name=member_name_$_", @settings, "\@$token") for @others;
 	ask($first, q{INSERT INTO t VALUES ('streamed-' || 'row')});
 	my $cancel_request = forward_session($others[0], $first);

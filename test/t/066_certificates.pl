@@ -5,6 +5,7 @@
 use QuorumTest;
 use Cwd ();
 use QuorumByCommand;
+use QuorumStrict admit => ['local replication all peer'];
 
 plan skip_all => 'openssl is not installed' if system('command -v openssl >/dev/null') != 0;
 

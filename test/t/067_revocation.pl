@@ -10,6 +10,7 @@ use QuorumByCommand;
 use QuorumPreload;
 use QuorumQuery;
 use QuorumRotation qw(succeeds password_of secret_of);
+use QuorumStrict without => ['rules'];    # the members' roles must be rejected without TLS although other rules match
 
 my $headers = (run_command([qw(pg_config --includedir-server)]))[0];
 my $guard = QuorumPreload::library('guard', <<'C', "-I$headers");

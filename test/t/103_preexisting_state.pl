@@ -2,6 +2,7 @@
 # member, and with a backup that another tool has already restored.
 
 use QuorumTest;
+no QuorumStrict;    # the subject includes the server that "init --initdb" creates
 use QuorumByCommand;
 
 my $base = PostgreSQL::Test::Utils::tempdir();

@@ -5,6 +5,7 @@ use QuorumTest;
 use QuorumAdvice;
 use QuorumByCommand;
 use QuorumProcesses;
+use QuorumStrict admit => [ 'local replication all peer', 'host postgres nobody 127.0.0.1/32 trust' ];
 
 # Run pg_quorum, and return its exit code and output as one string.
 sub command
@@ -79,7 +80,8 @@ like(
 # ---- init restarts an existing server ----
 
 mkdir "$token.archive";
-system_or_bail('initdb', '-N', '-A', 'trust', '--wal-segsize=1', @n1);
+QuorumStrict::initdb(directory(1), qw(-N -A trust --wal-segsize=1));
+QuorumStrict::write_rules(directory(1), 'local all all trust');
 append_to_file(directory(1) . '/postgresql.conf', "port = $port{1}[0]\nunix_socket_directories = '$sockets'\n");
 system_or_bail('pg_ctl', 'start', @n1, '-l', directory(1) . '/server.log');
 

@@ -4,7 +4,7 @@
 
 use QuorumTest;
 use QuorumAdvice;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT succeeds);
 use QuorumPreload;
 
 # TCP logins fail as long as a file with the name of the fault is in the data directory.
@@ -68,8 +68,7 @@ sub output_with_fault
 
 push @settings, "--set=session_preload_libraries=$library";
 my @init = ('pg_quorum', 'init', place(1), "--token-file=$token");
-command_ok([ @init, '--initdb', @settings, '--allow=127.0.0.1/32', '--set=listen_addresses=127.0.0.2,127.0.0.1' ],
-	'init');
+succeeds('init', @init, '--initdb', @settings, '--allow=127.0.0.1/32', '--set=listen_addresses=127.0.0.2,127.0.0.1');
 
 my $output = output_with_fault(1, 'restarting', 'status');
 like($output, qr/n1 +leader/, 'status reaches a server that has started between two attempts');
@@ -127,7 +126,10 @@ for my $rules ('host all all all reject', 'host postgres all all reject')
 	like(output_of('status'), qr/could be reached.*$advice/s, '... which is also named without a socket');
 }
 prepend_rules('host all all all reject');
-like(output_of('init', "--token-file=$token"), qr/this member rejects the login of "pg_quorum status".*$advice/s, 'init warns');
+like(
+	output_of('init', "--token-file=$token"),
+	qr/this member rejects the login of "pg_quorum status".*$advice/s,
+	'init warns');
 like(output_of('status', '-d', 'shop'), qr/not in database "shop"/, '-d also applies to the socket');
 prepend_rules("$rule\nlocal all all reject\nhost all all all reject");
 like(output_of('status'), qr/\A(?!.*warning).*n1 +leader/s, 'the advised rule is enough');

@@ -7,6 +7,7 @@ use Encode ();
 use JSON::PP qw(decode_json);
 use QuorumByCommand qw(:DEFAULT command command_output command_or_bail command_succeeds file_of pg_ctl);
 use QuorumPreload;
+use QuorumStrict admit => ['host all app 127.0.0.1/32 scram-sha-256'];
 
 $ENV{LOCPATH} = PostgreSQL::Test::Utils::tempdir();
 run_it('localedef', '-i', 'de_DE', '-f', 'UTF-8', "$ENV{LOCPATH}/de_DE.UTF-8");
@@ -63,7 +64,7 @@ sub prepend_rule
 
 my $remedy = qr/credcheck\.encrypted_password_allowed/;
 my @init = (
-	'init', '--initdb', place(1), @settings, "--token-file=$token",
+	'init', '--initdb', '--allow=127.0.0.1/32', place(1), @settings, "--token-file=$token",
 	qw(--locale=C --encoding=WIN1251 --lc-messages=ru_RU.UTF-8),
 	"--set=shared_preload_libraries=$policy,pg_quorum");
 like(

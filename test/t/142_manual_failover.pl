@@ -71,7 +71,8 @@ sub wait_for_operator_hint
 	return;
 }
 
-must_work('init', '--initdb', place(1), @settings, "--http=127.0.0.1:$http{1}", "--token-file=$token");
+must_work('init', '--initdb', '--allow=127.0.0.1/32', place(1), @settings, "--http=127.0.0.1:$http{1}",
+	"--token-file=$token");
 must_work('join', place($_), @settings, "--http=127.0.0.1:$http{$_}", "\@$token") for 2, 3;
 is(ask(2, q{SELECT string_agg(setting, ';') FROM pg_file_settings WHERE name = 'quorum.http_address'}),
 	"127.0.0.1:$http{2}", 'join --http writes its setting once');

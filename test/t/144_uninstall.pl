@@ -3,6 +3,7 @@
 
 use QuorumTest;
 use QuorumByCommand qw(:DEFAULT command pg_ctl file_of);
+use QuorumStrict admit => ['local replication all peer'];
 use QuorumWriter;
 use Time::HiRes qw(time);
 

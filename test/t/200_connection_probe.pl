@@ -277,6 +277,8 @@ ok(wait_until('no reason', sub { return (ask($other, $reason) // 'no answer') eq
 
 # ---- a switchover is refused if the old leader could not replicate --------------------------
 
+wait_until('the killed member is no candidate',
+	sub { ask($next, "SELECT reachable FROM quorum.members WHERE name = 'n$new'") eq 'f' });
 write_password($next, 'wrong');
 like(
 	(QuorumQuery::ask($sockets, $port{$next}[0], $database, 'SELECT quorum.switchover()', 180))[1],

@@ -113,10 +113,11 @@ is_eventually(\&leader_reason, '', '... until it has started');
 # The logical replication launcher and the quorum worker take both slots.
 my (undef, $out, $err) = run_it(
 	'pg_quorum', 'init',
-	'--initdb', place(1),
-	@settings, "--token-file=$token",
-	'--set=max_worker_processes=2', '--set=archive_mode=on',
-	'--set=archive_command=true', '--http=127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port());
+	'--initdb', '--allow=127.0.0.1/32',
+	place(1), @settings,
+	"--token-file=$token", '--set=max_worker_processes=2',
+	'--set=archive_mode=on', '--set=archive_command=true',
+	'--http=127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port());
 like(
 	$err,
 	qr/max_worker_processes may be too low for a member.*max_worker_processes=16/s,

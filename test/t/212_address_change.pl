@@ -3,7 +3,7 @@
 
 use QuorumTest;
 
-my $cluster = QuorumCluster->new('moved', nodes => 3);
+my $cluster = QuorumCluster->new('moved', network => '127.0.0.0/8', nodes => 3);
 my @nodes = $cluster->nodes;
 
 $cluster->leader->safe_psql('postgres', 'CREATE TABLE t (id int); INSERT INTO t VALUES (1)');
@@ -23,7 +23,6 @@ sub move_all
 	{
 		$node->append_conf('postgresql.conf',
 			"quorum.address = '$host:$node->{quorum_port}'\nlisten_addresses = '$host'");
-		$node->append_conf('pg_hba.conf', 'host all,replication all 127.0.0.0/8 trust');
 		$cluster->start($node);
 	}
 	for my $node (@nodes)

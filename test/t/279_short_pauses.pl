@@ -26,6 +26,7 @@ BEGIN
 use List::Util qw(max shuffle);
 use QuorumHttp;
 use QuorumRecipes;
+use QuorumStrict admit => ['host postgres app,haproxy,proxied 127.0.0.1/32 trust'];
 use Time::HiRes qw(sleep time);
 
 my $seed = $ENV{SEED} || 1;

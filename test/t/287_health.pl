@@ -167,7 +167,7 @@ sub run_all_subcommands
 # ---- a new cluster -----------------------------------------------------------------------------
 
 ($rc, $out, $err) =
-  run_it('pg_quorum', 'init', '--initdb', place(1), @settings, "--token-file=$token",
+  run_it('pg_quorum', 'init', '--initdb', '--allow=127.0.0.1/32', place(1), @settings, "--token-file=$token",
 	"--http=127.0.0.1:$http{1}{http_port}",
 	'--set=archive_mode=on', "--set=archive_command=test ! -e $scratch/archive_fails");
 is($rc, 0, 'init') or BAIL_OUT($out . $err . log_of(1));

@@ -28,6 +28,7 @@ use IO::Socket::INET;
 use List::Util qw(max);
 use QuorumHttp;
 use QuorumRecipes;
+use QuorumStrict admit => ['host postgres app,haproxy all trust'];
 use Time::HiRes qw(time);
 
 my $lock_wait_s = 30;

@@ -11,6 +11,7 @@ use IO::Socket::INET;
 use List::Util qw(max);
 use QuorumRecipes;
 use QuorumSlowClock;
+use QuorumStrict admit => ['host postgres app 127.0.0.1/32 trust'];
 
 my ($changes, $count, $pause) = ($ENV{CHANGES} // 4, $ENV{CLIENTS} // 30, $ENV{PAUSE} // 100);
 

@@ -8,6 +8,7 @@ use QuorumTest;
 use QuorumProcesses;
 use QuorumRecipes;
 use QuorumSlowClock;
+use QuorumStrict admit => ['host postgres app 127.0.0.1/32 trust'];
 
 my $clock = QuorumSlowClock->new;
 my $cluster = do

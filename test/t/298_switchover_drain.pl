@@ -6,6 +6,7 @@ use QuorumTest;
 use IO::Socket::INET;
 use QuorumRecipes;
 use QuorumSlowClock;
+use QuorumStrict admit => ['host postgres app 127.0.0.1/32 trust'];
 
 my $clock = QuorumSlowClock->new;
 my $cluster = do { local $ENV{LD_PRELOAD} = $clock->library; QuorumCluster->new('rest', nodes => 3) };

@@ -10,6 +10,7 @@ use FindBin;
 use List::Util qw(max);
 use QuorumRecipes;
 use QuorumSlowClock;
+use QuorumStrict admit => ['host postgres app 127.0.0.1/32 trust'];
 use Time::HiRes qw(time);
 
 my ($changes, $count) = ($ENV{CHANGES} // 3, $ENV{CLIENTS} // 30);

@@ -3,6 +3,7 @@
 
 use QuorumTest;
 use QuorumByCommand;
+use QuorumStrict admit => ['local replication all peer'];
 
 my $base = PostgreSQL::Test::Utils::tempdir();
 my ($archive, $backup) = ("$base/archive", "$base/backup");

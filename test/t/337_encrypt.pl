@@ -75,7 +75,7 @@ without_failed_commit(
 			qr/member "n2" does not accept TLS connections from other members/,
 			'TLS is tested before it is required');
 	});
-set_access(2, $rules =~ s/^host(?=\s+all\s)/hostnossl/mgr);
+set_access(2, $rules =~ s/^host(?=\s+postgres\s)/hostnossl/mgr);
 like(
 	(encrypt())[2],
 	qr/member "n2" does not accept TLS connections from other members/,

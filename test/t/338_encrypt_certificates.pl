@@ -44,7 +44,7 @@ sub encrypt_cluster
 
 	kill_node($_) for 1, 2;
 	run_it('rm', '-rf', $token, directory(1), directory(2));
-	succeeds('init', '--initdb', '--no-encrypt', place(1), @settings, "--token-file=$token");
+	succeeds('init', '--initdb', '--allow=127.0.0.1/32', '--no-encrypt', place(1), @settings, "--token-file=$token");
 	succeeds('join', place(2), @settings, "\@$token");
 	for my $node (1, 2)
 	{

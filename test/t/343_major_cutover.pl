@@ -5,6 +5,7 @@
 use QuorumTest;
 use QuorumByCommand;
 use QuorumMajorUpgrade;
+use QuorumStrict admit => ['host all app 127.0.0.1/32 scram-sha-256'];
 use Time::HiRes qw(usleep);
 
 QuorumMajorUpgrade::speak_german();
@@ -12,14 +13,12 @@ push @settings, '--set=autovacuum_max_workers=20';
 my $old = QuorumMajorUpgrade::major();
 my ($release, $new_port, @upgrade) = QuorumMajorUpgrade::cluster();
 
-# Configure pg_hba.conf as on separate hosts: no rule matches the upgrade's role, and every login needs a password.
-my $owner = getpwuid $<;
+# Every login needs a password.
 $ENV{PGPASSWORD} = 'known';
 for my $node (1, 2)
 {
 	my $hba = directory($node) . '/pg_hba.conf';
-	my $rules = slurp_file($hba) =~ s/^host\s+(all|replication)\s+all\s/host $1 "$owner",app /mgr =~
-	  s/^(local\s.*\s)\w[\w-]*$/$1password/mgr;
+	my $rules = slurp_file($hba) =~ s/^(local\s.*\s)\w[\w-]*$/$1password/mgr;
 	unlink $hba;
 	append_to_file($hba, $rules);
 	ask($node, 'SELECT pg_reload_conf()');

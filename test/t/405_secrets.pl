@@ -3,6 +3,7 @@
 
 use QuorumTest;
 use QuorumByCommand qw(:DEFAULT file_of);
+use QuorumStrict without => ['final_reject'];    # it would hide the cluster-wide rules
 
 my ($rc, $out, $err) =
   run_it('pg_quorum', 'init', '--initdb', '--no-encrypt', place(1), "--token-file=$token", '--allow=127.0.0.1/32',

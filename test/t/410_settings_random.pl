@@ -4,6 +4,7 @@
 
 use QuorumDelayed;
 use QuorumTest;
+use QuorumStrict without => ['final_reject'];    # it would hide the cluster-wide rules
 use Time::HiRes ();
 
 # DRAWS=N makes N changes, with a random seed and an additional delayed standby.

@@ -5,6 +5,7 @@ use QuorumTest;
 use QuorumArchive;
 use QuorumByCommand qw(:DEFAULT command_output);
 use QuorumPreload;
+use QuorumStrict without => ['final_reject'];    # it would hide the cluster-wide rules
 
 my $days = $ENV{DAYS} // 3;
 my $accidents = $ENV{ACCIDENTS} // 2;
@@ -59,7 +60,9 @@ sub serving
 	return leader(grep { $away{$_} } 1 .. 3);
 }
 
-done('init', 'init', '--initdb', '--wal-segsize=1', place(1), @settings, (map { "--set=$_" } @own),
+done(
+	'init', 'init', '--initdb', '--allow=127.0.0.1/32',
+	'--wal-segsize=1', place(1), @settings, (map { "--set=$_" } @own),
 	"--token-file=$token");
 ask(1, "CREATE ROLE dba SUPERUSER LOGIN PASSWORD 'of dba'");
 done('a rule for its role', 'hba', '-D', directory(1), 'add', 'host all dba 127.0.0.0/8 scram-sha-256');

@@ -4,6 +4,7 @@
 
 use QuorumTest;
 use QuorumByCommand;
+use QuorumStrict admit => ['local replication all peer'];
 
 my $base = PostgreSQL::Test::Utils::tempdir();
 my ($first, $second, $backup) = map { "$base/$_" } qw(first second backup);
@@ -18,8 +19,8 @@ sub archive_to
 }
 
 my ($rc, $out, $err) =
-  run_it('pg_quorum', 'init', '--initdb', '--wal-segsize=1', place(1), @settings, "--token-file=$token",
-	'--set=archive_mode=on', '--set=archive_command=' . archive_to($first, 'cp'));
+  run_it('pg_quorum', 'init', '--initdb', '--allow=127.0.0.1/32', '--wal-segsize=1', place(1), @settings,
+	"--token-file=$token", '--set=archive_mode=on', '--set=archive_command=' . archive_to($first, 'cp'));
 is($rc, 0, 'a cluster that archives') or BAIL_OUT($out . $err);
 
 sub serves

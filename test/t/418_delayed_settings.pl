@@ -4,12 +4,14 @@
 use QuorumTest;
 use POSIX ();
 use QuorumByCommand qw(:DEFAULT command_output command_or_bail);
+use QuorumStrict without => ['final_reject'];    # it would hide the cluster-wide rules
 
 my $late = 4;
 my @as_dba = ('-D', directory(1), '-U', 'dba');
 sub started { return ask($late, 'SELECT pg_postmaster_start_time()') }
 
-command_or_bail('init', '--initdb', place(1), @settings, '--set=max_locks_per_transaction=128', "--token-file=$token");
+command_or_bail('init', '--initdb', '--allow=127.0.0.1/32', place(1), @settings, '--set=max_locks_per_transaction=128',
+	"--token-file=$token");
 ask(1, "CREATE ROLE dba SUPERUSER LOGIN PASSWORD 'of dba'");
 command_or_bail('hba', '-D', directory(1), 'add', 'host all dba 127.0.0.0/8 scram-sha-256');
 command_or_bail('join', place($_), @settings, $_ == $late ? '--delay=10h' : (), "\@$token") for 2 .. 4;

@@ -2,6 +2,7 @@
 
 use QuorumTest;
 use QuorumByCommand qw(:DEFAULT command_output command_or_bail);
+use QuorumStrict without => ['final_reject'];    # it would hide the cluster-wide rules
 
 my @as_dba = ('-D', directory(1), '-U', 'dba');
 
@@ -13,7 +14,7 @@ sub shown
 	);
 }
 
-command_or_bail('init', '--initdb', place(1), @settings, '--set=max_prepared_transactions=20',
+command_or_bail('init', '--initdb', '--allow=127.0.0.1/32', place(1), @settings, '--set=max_prepared_transactions=20',
 	'--set=wal_keep_size=1GB', "--token-file=$token");
 ask(1, "CREATE ROLE dba SUPERUSER LOGIN PASSWORD 'of dba'");
 command_or_bail('hba', '-D', directory(1), 'add', 'host all dba 127.0.0.0/8 scram-sha-256');

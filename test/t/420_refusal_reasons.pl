@@ -5,7 +5,7 @@ use QuorumByCommand qw(:DEFAULT command_output command_or_bail);
 
 # With this long lease, the leader still considers the killed member reachable when the switchover below begins.
 my @slow = (@settings, '--set=quorum.lease_duration=6000', '--set=quorum.heartbeat_interval=100');
-command_or_bail('init', '--initdb', place(1), @slow, "--token-file=$token");
+command_or_bail('init', '--initdb', '--allow=127.0.0.1/32', place(1), @slow, "--token-file=$token");
 command_or_bail('join', place($_), @slow, "\@$token") for 2, 3;
 command_or_bail('set', "n$_", "--zone=z$_", '-D', directory(1)) for 1 .. 3;
 command_or_bail('survive', 'zone', '-D', directory(1));

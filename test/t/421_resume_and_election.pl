@@ -2,6 +2,7 @@
 
 use QuorumTest;
 use QuorumByCommand;
+use QuorumStrict without => ['final_reject'];    # it would hide the cluster-wide rules
 
 sub done
 {
@@ -11,7 +12,7 @@ sub done
 }
 my $leaders = q{SELECT count(*) FROM quorum.members WHERE role = 'leader'};
 
-done('pg_quorum', 'init', '--initdb', place(1), @settings, "--token-file=$token");
+done('pg_quorum', 'init', '--initdb', '--allow=127.0.0.1/32', place(1), @settings, "--token-file=$token");
 done('pg_quorum', 'join', place($_), @settings, "\@$token") for 2, 3;
 ask(1, "CREATE ROLE dba SUPERUSER LOGIN PASSWORD 'of dba'");
 

@@ -7,6 +7,8 @@ use IO::Select;
 use FindBin;
 use QuorumQuery;
 use QuorumRecipes;
+use QuorumStrict admit =>
+  [ 'host postgres payer,stranger 127.0.0.1/32 trust', 'host forgetful all 127.0.0.1/32 trust' ];
 use Time::HiRes qw(time);
 
 my $cluster = QuorumCluster->new('known', nodes => 3, conf => 'max_connections = 30');

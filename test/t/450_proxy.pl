@@ -10,6 +10,7 @@ use List::Util qw(max);
 use POSIX ();
 use QuorumByCommand;
 use QuorumQuery;
+use QuorumStrict admit => ['host all all 127.0.0.1/32 scram-sha-256'];
 use QuorumTicket;
 use QuorumWire;
 use Time::HiRes qw(time usleep);
@@ -18,7 +19,8 @@ $ENV{HOME} = PostgreSQL::Test::Utils::tempdir();    # libpq looks for certificat
 push @settings, '--set=max_connections=30';
 # Create an unencrypted cluster, so that the test can build login tickets in the format of release 1.3, and toggle TLS.
 my ($rc, $out, $err) =
-  run_it('pg_quorum', 'init', '--initdb', '--no-encrypt', place(1), @settings, "--token-file=$token");
+  run_it('pg_quorum', 'init', '--initdb', '--allow=127.0.0.1/32', '--no-encrypt', place(1), @settings,
+	"--token-file=$token");
 is($rc, 0, 'init') or BAIL_OUT($out . $err . log_of(1));
 for my $number (2, 3)
 {

@@ -4,6 +4,7 @@
 # CHANGES=100 SESSIONS=200 runs 100 leader changes with 200 sessions.
 
 use QuorumTest;
+use QuorumStrict admit => ['host postgres app 127.0.0.1/32 trust'];
 use FindBin;
 use List::Util qw(sum0);
 use Time::HiRes qw(time);

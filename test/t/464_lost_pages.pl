@@ -3,6 +3,7 @@
 # witness, so each member has only one other copy.  LOAD_CHECKS=n repeats the check under load n times.
 
 use QuorumTest;
+use QuorumStrict admit => ['host all backup 127.0.0.1/32 trust'];
 
 my $cluster = QuorumCluster->new('lost', nodes => 2, conf => "autovacuum = off\nshared_buffers = 2MB");
 my ($n1, $n2) = $cluster->nodes;

@@ -4,6 +4,7 @@
 
 use QuorumTest;
 use QuorumDelayed;
+use QuorumStrict admit => ['host postgres,replication member 127.0.0.1/32 trust'];
 
 my $cluster = QuorumCluster->new(
 	'source',

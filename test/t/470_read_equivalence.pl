@@ -10,6 +10,7 @@ use QuorumTest;
 use Digest::MD5 qw(md5);
 use IO::Select;
 use QuorumQuery;
+use QuorumStrict admit => ['host postgres reader 127.0.0.1/32 trust'];
 use Time::HiRes qw(time);
 
 my $SEED = $ENV{SEED} // 1;

@@ -6,6 +6,7 @@ use List::Util qw(any);
 use QuorumHttp;
 use QuorumQuery;
 use QuorumRecipes;
+use QuorumStrict admit => ['host postgres all 127.0.0.1/32 trust'];
 use Time::HiRes qw(time);
 
 my $cluster = QuorumCluster->new('readers', nodes => 3, conf => 'max_connections = 30');

@@ -3,6 +3,7 @@
 use QuorumTest;
 use QuorumByCommand;
 use QuorumCallFaults;
+use QuorumStrict admit => ['local replication all peer'];
 
 plan skip_all => 'the shim needs glibc 2.35' if !QuorumCallFaults::is_supported();
 

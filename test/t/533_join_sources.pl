@@ -4,6 +4,7 @@
 use QuorumTest;
 use QuorumAdvice;
 use QuorumByCommand qw(:DEFAULT command_output command_or_bail file_of pg_ctl);
+use QuorumStrict admit => ['local replication all peer'];
 
 my $etc = PostgreSQL::Test::Utils::tempdir();
 
