@@ -120,7 +120,7 @@ my (undef, $out, $err) = run_it(
 	'--http=127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port());
 like(
 	$err,
-	qr/max_worker_processes may be too low for a member.*max_worker_processes=16/s,
+	qr/max_worker_processes may be too low for a member.*settings -D \S+ max_worker_processes=16/s,
 	'init keeps a low value that was given, with a warning');
 
 sub problem { return problem_in((run_it('pg_quorum', 'status', '-D', directory(1)))[1], qr/$shortage/) }
@@ -171,9 +171,9 @@ raise_to(16, qr/\A\z/);
 
 sub states { return ask(1, q{SELECT string_agg(name || ' ' || state, ', ' ORDER BY name) FROM quorum.settings}) }
 
-start_with(
-	'-c work_mem=5MB -N 50 -c temp_buffers=2048 -c max_replication_slots=4 -c maintenance_work_mem=5MB -c max_worker_processes=12'
-);
+# The member raises max_worker_processes to the 16 of its WAL.
+start_with('-c work_mem=5MB -N 50 -c temp_buffers=2048 -c max_replication_slots=4 -c maintenance_work_mem=5MB'
+	  . ' -c max_worker_processes=12 -c quorum.allow_drills=off');
 like(
 	output_of('settings', @here, qw(work_mem=32MB max_connections=80 temp_buffers=16MB --no-restart --yes)),
 	qr/^1 .*^ max_connections = 80 +all +overridden on n1\n.*^ temp_buffers = 16MB +all +\n.*The command line of n1 overrides work_mem/ms,
@@ -196,6 +196,27 @@ like(
 	output_of('init', @here, '--set=maintenance_work_mem=7MB', '--yes', "--token-file=$token"),
 	qr/command line of the server overrides the new value of maintenance_work_mem/,
 	'init warns that its change has no effect');
+like(
+	output_of('init', @here, qw(--set=max_worker_processes=20 --set=max_connections=120)),
+	qr/overrides the new value of max_worker_processes.*overrides the new value of max_connections/s,
+	'... also for limits that the member has raised');
+like(
+	output_of('drill', @here),
+	qr/\A(?!.*pg_quorum settings).*the command line of "n1" turns quorum\.allow_drills off/s,
+	'drill does not advise a command that cannot help');
+like(
+	output_of('psql', @here, '-c', 'SELECT quorum.drill()'),
+	qr/HINT: .*in the command line of the server/,
+	'... nor does quorum.drill()');
+
+run_it('initdb', '--no-sync', '-D', directory(3));
+run_it('pg_ctl', 'start', '-D', directory(3), '-l', directory(3) . '/server.log',
+	'-o', "-p $port{3}[0] -k $sockets -c max_worker_processes=2");
+like(
+	output_of('init', place(3), '--allow=127.0.0.1/32'),
+	qr/\A(?!.*pg_quorum settings).*$advice max_worker_processes=16 /s,
+	'init advises a change of the command line for too few worker slots');
+kill_node(3);
 
 ask(1, 'ALTER SYSTEM SET shared_buffers = 3000');
 start_with('-c shared_buffers=2500');

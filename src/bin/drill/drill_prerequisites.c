@@ -34,6 +34,15 @@ list_members_with_setting_off(const Survey *survey, const char *setting)
 	return names;
 }
 
+/* Return true if the command line of this member turns quorum.allow_drills off. */
+static bool
+forbids_drills_on_command_line(const Member *member)
+{
+	return is_true(query_value_if_possible(member->endpoint, "SELECT source = 'command line' AND setting = 'off'"
+										   " FROM pg_catalog.pg_settings WHERE name = 'quorum.allow_drills'",
+										   DRILL_QUERY_TIMEOUT_MS));
+}
+
 /*
  * The GRANT statements that the session's role lacks, or NULL.  If quorum.drill() does not exist
  * yet, the dry run reports that.
@@ -62,6 +71,11 @@ check_drills_are_permitted(const Survey *survey)
 
 	if (refusing == NULL && !lacks_grants)
 		return true;
+	for (int i = 0; i < survey->count; i++)
+		if (forbids_drills_on_command_line(&survey->members[i]))
+			return refuse("a failover drill is not allowed, because the command line of \"%s\" turns quorum.allow_drills off",
+						  "A drill disconnects all clients. To allow it, set quorum.allow_drills=on there, then stop and start that server.",
+						  survey->members[i].name);
 	commands = createPQExpBuffer();
 	pg_log_error("a failover drill is not allowed on this cluster");
 	if (refusing != NULL)

@@ -40,9 +40,9 @@ extern bool setup_take_network(const Option *option, char *value);
 /* Does the server of this connection have its data directory here? */
 extern bool server_is_local(PGconn *conn, const char *directory);
 
-/* The changes that a running server needs; false when something cannot be mended. */
 extern bool setting_is_on_command_line(PGconn *conn, const char *name);
 
+/* The changes that a running server needs; false when something cannot be mended. */
 extern bool setup_plan(Setup *setup, PGconn *conn, Settings *changes);
 
 extern void setup_write_worker_slots_default(const Setup *setup);

@@ -60,8 +60,7 @@ plain_config_check(const Uninstall *uninstall)
 		return refuse("the configuration files of this server cannot be read",
 					  "Correct the errors that pg_file_settings shows.");
 	if (uninstall->library_loaded &&
-		is_true(sql_get_value(uninstall->local, "SELECT source = 'command line' FROM pg_settings"
-							  " WHERE name = '" LIBRARIES_SETTING "'")))
+		setting_is_on_command_line(uninstall->local, LIBRARIES_SETTING))
 		return refuse(LIBRARIES_SETTING " is set on the command line of the server",
 					  "Move the setting to postgresql.conf, and restart the server.");
 	for (size_t i = 0; i < lengthof(tls_files) && uses_cluster_certificate(uninstall); i++)
