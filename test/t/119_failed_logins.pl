@@ -7,15 +7,18 @@ use QuorumAdvice;
 use QuorumByCommand qw(:DEFAULT succeeds);
 use QuorumPreload;
 
-# TCP logins fail as long as a file with the name of the fault is in the data directory.
+# TCP logins fail as long as a file with the name of the fault is in the data directory.  The file "held"
+# prolongs a restart for one login of the command per byte, also on the socket.
 chomp(my $headers = (run_it('pg_config', '--includedir-server'))[1]);
 my $library = QuorumPreload::library('failing_logins', <<'C', "-I$headers");
 #include "postgres.h"
+#include <sys/stat.h>
 #include <unistd.h>
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/fmgrprotos.h"
+#include "utils/guc.h"
 PG_MODULE_MAGIC;
 static bool is_tcp(void)
 {
@@ -32,8 +35,13 @@ static char *server_address(void)
 }
 void _PG_init(void)
 {
+	struct stat held;
+	if (strcmp(application_name, "pg_quorum") == 0 && stat("held", &held) == 0 && truncate("held", held.st_size - 1) == 0)
+		ereport(FATAL, errcode(ERRCODE_CANNOT_CONNECT_NOW), errmsg("still starting up"));
 	if (!is_tcp() || !OidIsValid(MyDatabaseId))
 		return;
+	if (strcmp(application_name, "own_conninfo") == 0 && access("pg_quorum.joining", F_OK) == 0)
+		ereport(FATAL, errcode(ERRCODE_INVALID_PASSWORD), errmsg("only the token is accepted"));
 	if (access(psprintf("closed_at_%s", server_address()), F_OK) == 0)
 		ereport(FATAL, errcode(ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION), errmsg("closed at this address"));
 	if (access("restarting", F_OK) == 0)
@@ -143,13 +151,20 @@ SKIP:
 prepend_rules('');
 unlike(output_of('init', "--token-file=$token"), qr/rejects the login/, 'init does not warn without a reason');
 like(output_of('status', '-d', 'shop'), qr/not in database "shop"/, '-d is not overridden');
+my $superuser = ask(1, 'SELECT current_user');
+{
+	local $ENV{PGDATABASE} = 'stock';    # leaves the right database among those that are still to be tried
+	like(output_of('status', '-d', 'shop', '-U', $superuser), qr/not in database "shop"/, '... by any other database');
+}
 like(output_of('token', '-d', 'postgres'), qr/\A\S+\n\z/, 'token takes both -D and -d');
 
 # ---- other members ------------------------------------------------------------------------
 
 command_ok([ 'pg_quorum', 'join', place(2), @settings, "\@$token" ], 'n2 joins');
-IPC::Run::run([ 'pg_quorum', 'join', place(3), @settings, "\@$token" ], '<pty<', \'', '>pty>', \my $screen);
-like($screen, qr/\r\e\[K"n3" is now a voter/, 'on a terminal, join erases its progress line');
+my $conninfo = '--set=quorum.conninfo=' . ask(1, 'SHOW quorum.conninfo') . ' application_name=own_conninfo';
+IPC::Run::run([ 'pg_quorum', 'join', place(3), @settings, $conninfo, "\@$token" ], '<pty<', \'', '>pty>', \my $screen);
+like($screen, qr/this member rejects the login of "pg_quorum status": .*only the token/, 'join warns at its end');
+like($screen, qr/\r\e\[Kpg_quorum: .*^"n3" is now a voter/ms, 'on a terminal, join erases its progress line');
 like_eventually(
 	sub { $output = output_with_fault(2, 'banned', 'status') },
 	qr/^ ! n2 rejects our session: .*account is banned/m,
@@ -159,6 +174,37 @@ like_eventually(
 	sub { output_with_fault(2, 'locked_out', 'status') },
 	qr/^ ! n2 rejects our session: .*locked out/m,
 	'status names a member that rejects the replication role');
+
+my @on_standby = ('-D', directory(2), '-U', $superuser);
+prepend_rules("host all $superuser,stranger all reject");
+$output = join ' ', run_it('pg_quorum', 'settings', 'work_mem=8MB', '--yes', @on_standby);
+like(
+	$output,
+	qr/\A0 .*member "n1" rejects role "$superuser", so the replication role queries the members: .*pg_hba\.conf/s,
+	'settings reports that -U is rejected');
+unlike($output, qr/does not respond|unknown/, '... and queries the members as the replication role');
+command_ok([ 'pg_quorum', 'restart', 'n3', '--yes', @on_standby ], '... and so does restart');
+
+# A member vouches only for its superusers.
+ask(1, 'CREATE ROLE stranger LOGIN') // die;
+my $standby_hba = directory(2) . '/pg_hba.conf';
+my $standby_rules = slurp_file($standby_hba);
+truncate $standby_hba, 0 or die "$standby_hba: $!\n";
+append_to_file($standby_hba, "local all stranger trust\n$standby_rules");
+run_it('pg_ctl', 'reload', '-D', directory(2));
+{
+	local $ENV{PGUSER} = 'stranger';
+	like_eventually(
+		sub { (run_it('pg_quorum', 'settings', 'work_mem=7MB', '--yes', '-D', directory(2)))[2] },
+		qr/hint: Run the command on the host of "n1"/,
+		'the host of the leader is advised for a role that the local member accepts');
+}
+prepend_rules('host all all all reject');
+like(
+	(run_it('pg_quorum', 'settings', @on_standby))[2],
+	qr/member "n1" rejects our login, so .*\n.*pg_hba\.conf.*\n.*hint: Add this line .* postgres $superuser /,
+	'settings names the missing rule if both roles are rejected');
+prepend_rules('');
 
 append_to_file(directory(2) . '/base/1/damaged', '');
 $output = problem_in((run_it('pg_quorum', 'status', '-D', directory(1)))[1], qr/catalogs/);
@@ -170,13 +216,20 @@ follow_advice(
 
 for my $command ([ 'settings', 'work_mem=9MB', '--yes' ], [ 'restart', '--pending', '--yes' ])
 {
+	local $ENV{PGAPPNAME} = 'pg_quorum';
 	my $former = leader();
 	my @on_former = ('-D', directory($former));
 
 	wait_until('a healthy cluster', sub { (run_it('pg_quorum', 'status', @on_former))[0] == 0 });
-	command_ok([ 'pg_quorum', 'switchover', @on_former ], 'a switchover');
+	command_ok([ 'pg_quorum', 'switchover', '--to=n' . (3 - $former), @on_former ], 'a switchover');
+	append_to_file(directory($former) . '/held', 'x' x 4);    # one survey makes at most three attempts
 	my ($rc, undef, $err) = run_it('pg_quorum', @$command, @on_former);
 	is("$rc $err", '0 ', "... directly after which $command->[0] works on the former leader");
+
+	wait_until('a healthy cluster', sub { (run_it('pg_quorum', 'status', @on_former))[0] == 0 });
+	append_to_file(directory($former) . '/held', 'x');
+	($rc, undef, $err) = run_it('pg_quorum', @$command, '-D', directory(leader()));
+	is("$rc $err", '0 ', '... and waits for it on another member');
 }
 
 done_testing();

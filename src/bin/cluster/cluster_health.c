@@ -119,6 +119,13 @@ has_unreadable_state(const Member *member)
 	return is_same_value(endpoint_status_field(member->failed_endpoint, "membership"), "state unreadable");
 }
 
+/* A former leader streams again shortly before it accepts connections. */
+static bool
+is_starting_or_stopping(const Member *member)
+{
+	return member->failed_endpoint != NULL && strcmp(member->failed_endpoint->sqlstate, "57P03") == 0;
+}
+
 /*
  * Fill in one member's input for the health classification, and update the survey's counts of
  * reachable voters and electable standbys.
@@ -155,7 +162,8 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 		info->own_reason = PGQ_STARTING_TEXT;
 	if (info->votes && info->reachable)
 		survey->voters_reachable++;
-	if (survey->leader != NULL && member->reachable && member->port_closed && electable)
+	if (survey->leader != NULL && member->reachable && electable &&
+		(member->port_closed || is_starting_or_stopping(member)))
 		survey->in_transition = true;
 	if (info->votes && electable && !info->leads && member->reachable && !member->port_closed)
 		survey->electable++;

@@ -777,6 +777,41 @@ survey_collect_with_hosts(const CommonOptions *common, const char *hosts, const 
 }
 
 /*
+ * If a member has rejected the role given with -D and -U, survey the cluster again as the
+ * replication role.  A superuser can often log in only on its own host.  Returns the new survey if
+ * that member accepts it, and frees the other one.
+ */
+static Survey *
+repeat_as_replication_role(Survey *survey, const CommonOptions *common)
+{
+	static bool warned = false;
+	CommonOptions as_member = *common;
+	const Member *rejecting = NULL;
+	const Member *same;
+	Survey	   *second;
+
+	for (int i = 0; i < survey->count; i++)
+		if (survey->members[i].denied && (rejecting == NULL || member_is_delayed(rejecting)))
+			rejecting = &survey->members[i];
+	if (rejecting == NULL)
+		return survey;
+	as_member.username = NULL;
+	second = survey_collect_with_hosts(&as_member, NULL, NULL);
+	same = survey_find_member(second, rejecting->name);
+	if (same == NULL || same->endpoint == NULL)
+	{
+		survey_free(second);
+		return survey;
+	}
+	if (!warned)
+		pg_log_warning("member \"%s\" rejects role \"%s\", so the replication role queries the members: %s",
+					   rejecting->name, common->username, rejecting->error);
+	warned = true;
+	survey_free(survey);
+	return second;
+}
+
+/*
  * Connect to all members of the cluster and collect their status.  Never returns NULL; if no member
  * responds, the survey's reference is NULL and its code is EXIT_UNREACHABLE.  Release the result
  * with survey_free().
@@ -784,7 +819,12 @@ survey_collect_with_hosts(const CommonOptions *common, const char *hosts, const 
 Survey *
 survey_collect(const CommonOptions *common)
 {
-	return survey_collect_with_hosts(common, NULL, NULL);
+	Survey	   *survey = survey_collect_with_hosts(common, NULL, NULL);
+
+	if (common->configures_members && common->username != NULL &&
+		survey->spec->source == FROM_DIRECTORY)
+		return repeat_as_replication_role(survey, common);
+	return survey;
 }
 
 /*

@@ -63,7 +63,7 @@ typedef struct Survey
 	const char *removed;		/* name of the member that was asked, if it has been removed */
 	bool		isolated;		/* we know no leader, but the voters out of reach could have one */
 	bool		lost_wal;		/* too many voters have lost WAL to elect a leader */
-	bool		in_transition;	/* a member's port is closed, but the leader has not noticed yet */
+	bool		in_transition;	/* a member is restarting, but the leader reports no problem */
 	const char *term;
 	const char *paused_until;	/* end of the failover pause; NULL if not paused */
 	int			voters;

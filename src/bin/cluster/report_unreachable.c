@@ -106,8 +106,8 @@ may_be_restarting(const Endpoint *local)
 
 /*
  * Survey the cluster.  If the server named with -D is restarting, as the former leader does after a
- * switchover, wait for it.  Exits if the user interrupts, or with an error message and
- * EXIT_UNREACHABLE if no member responds.
+ * switchover, wait for it.  A subcommand that configures all members also waits for the others.
+ * Exits if the user interrupts, or with an error and EXIT_UNREACHABLE if no member responds.
  */
 Survey *
 survey_collect_or_exit(const CommonOptions *common)
@@ -122,7 +122,7 @@ survey_collect_or_exit(const CommonOptions *common)
 		survey = survey_collect(common);
 	}
 	survey_exit_if_unreachable(survey);
-	return survey;
+	return common->configures_members ? survey_settle(survey) : survey;
 }
 
 /*

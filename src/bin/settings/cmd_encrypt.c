@@ -253,7 +253,7 @@ run_migration(const CommonOptions *common, int seconds, bool yes)
 int
 cmd_encrypt(int argc, char **argv)
 {
-	CommonOptions common = {0};
+	CommonOptions common = {.configures_members = true};
 	int			seconds = ROTATION_WAIT_SECONDS;
 	bool		yes = false;
 	const Option options[] = {

@@ -360,7 +360,7 @@ append_rules_from_file(HbaChange *change, const char *path)
 int
 cmd_hba(int argc, char **argv)
 {
-	CommonOptions common = {0};
+	CommonOptions common = {.configures_members = true};
 	HbaChange	change = {0};
 	const char *action = "list";
 	const char *file = NULL;
@@ -382,7 +382,7 @@ cmd_hba(int argc, char **argv)
 		return refuse_usage("hba", "a position can be given only for \"hba add\", with either "
 								   "--first or --before", NULL);
 	if (strcmp(action, "list") == 0)
-		return sources == 0 ? list_rules(survey_settle(survey_collect_or_exit(&common))) :
+		return sources == 0 ? list_rules(survey_collect_or_exit(&common)) :
 			refuse_usage("hba", "\"hba list\" does not accept a rule as an argument", NULL);
 	if (!change.adds && strcmp(action, "remove") != 0)
 		return refuse_usage("hba", "unknown action \"%s\"", "Use add, remove or list.", action);
@@ -405,5 +405,5 @@ cmd_hba(int argc, char **argv)
 		change.before = normalize_rule_argument(change.before);
 	if (change.before != NULL && change_has_rule(&change, change.before))
 		return refuse_usage("hba", "a rule cannot be placed before itself", NULL);
-	return change_rules(&common, survey_settle(survey_collect_or_exit(&common)), &change);
+	return change_rules(&common, survey_collect_or_exit(&common), &change);
 }

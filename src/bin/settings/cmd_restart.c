@@ -122,7 +122,7 @@ run_restart_command(const CommonOptions *common, RestartMode mode, RestartReques
 					bool yes, bool keep_extension)
 {
 	static const char *const no_changes[] = {"{}", "{}"};
-	Survey	   *survey = survey_settle(survey_collect_or_exit(common));
+	Survey	   *survey = survey_collect_or_exit(common);
 	int			code;
 
 	if (mode == RESTART_SHOW)
@@ -158,7 +158,7 @@ run_restart_command(const CommonOptions *common, RestartMode mode, RestartReques
 int
 cmd_restart(int argc, char **argv)
 {
-	CommonOptions common = {0};
+	CommonOptions common = {.configures_members = true};
 	RestartRequest restart = {.count = 0};
 	RestartMode mode = RESTART_SHOW;
 	bool		pending = false;

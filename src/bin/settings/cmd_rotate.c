@@ -427,7 +427,7 @@ run_rotation(const CommonOptions *common, const char *secret, int seconds, bool 
 int
 cmd_rotate(int argc, char **argv)
 {
-	CommonOptions common = {0};
+	CommonOptions common = {.configures_members = true};
 	int			seconds = ROTATION_WAIT_SECONDS;
 	bool		yes = false;
 	const char *secret_file = NULL;

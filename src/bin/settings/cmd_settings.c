@@ -406,7 +406,7 @@ restart_pending_members(const CommonOptions *common, Survey *survey)
 static int
 show_or_change_settings(const CommonOptions *common, Change *change)
 {
-	Survey	   *survey = survey_settle(survey_collect_or_exit(common));
+	Survey	   *survey = survey_collect_or_exit(common);
 	bool		changes = change->settings.count + change->reset_count > 0;
 	MemberValues states;
 	PGconn	   *leader;
@@ -470,7 +470,7 @@ parse_file_option(const Option *option, char *path)
 int
 cmd_settings(int argc, char **argv)
 {
-	CommonOptions common = {0};
+	CommonOptions common = {.configures_members = true};
 	Change		change = {0};
 	bool		no_restart = false;
 	bool		own = false;

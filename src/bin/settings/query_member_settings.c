@@ -145,6 +145,24 @@ find_reference_member(const Survey *survey, const MemberValues *states)
 }
 
 /*
+ * Warn that a member could not be queried, with "consequence" appended to the message.  If its
+ * server has rejected our login, also print the reason and the remedy.
+ */
+static void
+warn_not_queried(const Survey *survey, const Member *member, const char *consequence)
+{
+	bool		rejects = member->denied && member->failed_endpoint->step == STEP_CONNECT;
+
+	pg_log_warning("member \"%s\" %s%s", member->name,
+				   rejects ? "rejects our login" : "does not respond", consequence);
+	if (!rejects)
+		return;
+	pg_log_warning_detail("%s", member->error);
+	if (!member_is_delayed_and_rejects_password(member))
+		pg_log_warning_hint("%s", endpoint_error_hint(survey->spec, member->failed_endpoint));
+}
+
+/*
  * Print a warning for each member that did not respond or has not received the latest changes.
  * Returns false if any member lags behind; a member that did not respond does not affect the
  * result.
@@ -162,8 +180,7 @@ member_settings_warn_silent_or_lagging(const Survey *survey, const MemberValues 
 
 		if (states->rows[i] == NULL && strcmp(member->kind, "witness") != 0 &&
 			(delayed_queried || !states->delayed[i]))
-			pg_log_warning("member \"%s\" does not respond, so its current values are unknown",
-						   member->name);
+			warn_not_queried(survey, member, ", so its current values are unknown");
 		if (reports_missing_wal(states->rows[i]))
 		{
 			replayed = false;
@@ -358,8 +375,9 @@ validate_on_members(const Survey *survey, const char *only, const char *sql, int
 		if (strcmp(member->kind, "witness") == 0 || (only != NULL && strcmp(only, member->name) != 0))
 			continue;
 		if (member->endpoint == NULL)
-			pg_log_warning("member \"%s\" does not respond; it will test the change when it is "
-						   "back, and apply it only if the test succeeds", member->name);
+			warn_not_queried(survey, member,
+							 psprintf("; it will test the change %s, and apply it only if the test succeeds",
+									  member->denied ? "itself" : "when it is back"));
 		else if (!validate_on_member(member, sql, count, values, survey->spec->timeout_ms * 3))
 			return false;
 	}

@@ -38,17 +38,11 @@ restart_add_pending_members(RestartRequest *restart, const Survey *survey)
 		if (member->endpoint == NULL)
 		{
 			if (member->reachable && !member->port_closed && member->error != NULL)
-			{
 				pg_log_warning("\"%s\" could not be queried, and is skipped: %s", member->name, member->error);
-				pg_log_warning_detail("The command cannot determine whether this member needs a restart, "
-									  "and does not restart it.");
-			}
 			else
-			{
 				pg_log_warning("member \"%s\" does not respond, and is skipped", member->name);
-				pg_log_warning_detail("The command cannot determine whether this member needs a restart, "
-									  "and does not restart it.");
-			}
+			pg_log_warning_detail("The command cannot determine whether this member needs a restart, "
+								  "and does not restart it.");
 			continue;
 		}
 		result = query(member->endpoint->conn, "SELECT quorum.get_restart_reason() AS reason", 0, NULL,
