@@ -6,6 +6,7 @@ use QuorumTest;
 use QuorumAdvice;
 use QuorumProcesses ();
 use QuorumState ();
+use QuorumStrict admit => ['host postgres watcher 127.0.0.1/32 trust'];
 use QuorumWalDamage ();
 
 my ($cluster, $commits, %is_lost);

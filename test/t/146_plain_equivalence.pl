@@ -8,7 +8,6 @@
 use QuorumTest;
 use FindBin;
 use QuorumByCommand qw(:DEFAULT command_output command_or_bail);
-use QuorumStrict without => ['final_reject'];    # it would hide the cluster-wide rules
 
 my ($version) = `pg_config --version` =~ /PostgreSQL (\d+)/;
 plan skip_all => 'pg_createcluster cannot create servers of this installation'

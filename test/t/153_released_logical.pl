@@ -2,6 +2,7 @@
 # flowing from an outside server through the cluster, and back into another database of that server.
 
 use QuorumTest;
+use QuorumStrict admit => ['host all all 127.0.0.1/32 trust'];
 use QuorumUpgrade;
 
 my ($released, $old_version) = last_release();

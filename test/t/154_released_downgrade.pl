@@ -2,6 +2,7 @@
 # without a witness.  A client writes throughout, and each release rewinds a member that the other one has run.
 
 use QuorumTest;
+use QuorumStrict admit => ['host all all 127.0.0.1/32 trust'];
 use QuorumUpgrade;
 
 my ($released, $old_version) = last_release();

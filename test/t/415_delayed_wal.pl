@@ -2,6 +2,7 @@
 
 use QuorumTest;
 use QuorumArchive;
+use QuorumStrict admit => ['host postgres reader 127.0.0.1/32 trust'];
 
 my $archive = QuorumArchive->new;
 my $cluster = QuorumCluster->new('late_wal', nodes => 3, conf => $archive->conf, initdb => $archive->initdb);

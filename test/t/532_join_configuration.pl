@@ -3,6 +3,7 @@
 use QuorumTest;
 use FindBin;
 use QuorumByCommand qw(:DEFAULT command_output command_or_bail file_of pg_ctl);
+use QuorumStrict admit => [ 'host all all 127.0.0.1/32 scram-sha-256', 'host all all ::1/128 scram-sha-256' ];
 
 my $etc = PostgreSQL::Test::Utils::tempdir();
 

@@ -7,6 +7,7 @@ use JSON::PP;
 use QuorumHttp;
 use QuorumPreload;
 use QuorumQuery;
+use QuorumStrict admit => ['host postgres reader 127.0.0.1/32 trust'];
 use Time::HiRes qw(time);
 
 # Each of the files slow_link, slow_disk and slow_replay limits that stage to about 1 MB per second.
