@@ -121,11 +121,14 @@ my ($revokes) =
 ask($leader, ask($leader, $revokes));
 is(exposed_roles(), '', '... and none after its advice');
 
+my $anywhere = "host all all all scram-sha-256\n";
 my $rules = file_of(2, 'pg_hba.conf') =~ s/^hostnossl .*\n//mgr;
 for (
 	[ '', 1 ],
 	[ "hostnossl all,replication all 0.0.0.0/0 reject\n", 1 ],
 	[ "hostnossl all,replication all 0.0.0.0/0 reject\nhostnossl all,replication all ::/0 reject\n", 0 ],
+	[ "hostnossl all,replication all 0.0.0.0/0 reject\nhostnossl all all ::1/128 reject\n$anywhere", 1 ],
+	[ "hostnossl all,replication all 0.0.0.0/0 reject\nhostnossl all all ::/0 reject\n$anywhere", 0 ],
 	[ "hostnossl all,replication quorum_replicator all reject\n", 0 ])
 {
 	my ($first, $expected) = @$_;
