@@ -678,7 +678,7 @@ query_in_each_database(Survey *survey, bool use_socket)
 		{
 			spec->databases = NULL;
 			connspec_set_database(spec, candidate != NULL ? candidate : first);
-			if (strcmp(connspec_get_option(spec, "dbname"), name) == 0)
+			if (is_same_value(connspec_get_option(spec, "dbname"), name))
 				break;
 		}
 		endpoints_disconnect_keep_hosts(endpoints);
