@@ -24,7 +24,8 @@ sub wait_for_sql
 }
 
 # Return the library that servers need in LD_PRELOAD for hold_replay(), or undef if it cannot be built.  The file
-# "hold_replay" has an LSN, and optionally the PID of a startup process that is exempt.
+# "hold_replay" has an LSN, and optionally the PID of a startup process that is exempt.  While "backup_label"
+# exists, redo has not begun, and recovery only looks for its first record.
 sub hold_library
 {
 	return QuorumPreload::library('hold', <<'C');
@@ -44,7 +45,7 @@ static int is_held(uint64_t page)
 		from = UINT64_MAX;
 	if (file)
 		fclose(file);
-	return page + 8192 > from;
+	return page + 8192 > from && access("backup_label", F_OK) != 0;
 }
 ssize_t pread(int fd, void *buffer, size_t length, off_t offset)
 {
