@@ -8,6 +8,14 @@ use parent 'PatroniCluster';
 use List::Util qw(first);
 use QuorumNodes;
 
+# By default, Patroni restarts a leader that is more than 1 MB ahead of its standbys, instead of failing over.
+sub new
+{
+	my ($class, @arguments) = @_;
+	local $PatroniCluster::settings{maximum_lag_on_failover} = 2**30;
+	return $class->SUPER::new(@arguments);
+}
+
 # Provide a standby's data, because a clone by Patroni would take minutes.
 sub start_patroni
 {

@@ -47,8 +47,11 @@ sub measure
 	my $restarted_at = time();
 	my %is_reached = (
 		%$self{qw(survives healthy)},
+
+		# Before its rewind, a plain standby reports the end of its diverged WAL, but does not stream.
 		acknowledges => sub {
-			$self->{servers}->query($leader, "SELECT count(*) FROM pg_stat_replication WHERE flush_lsn >= '$lsn'") == 2;
+			$self->{servers}->query($leader,
+				"SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND flush_lsn >= '$lsn'") == 2;
 		});
 	$self->{restart}->($killed);
 	$self->{servers}->wait_for(
