@@ -120,6 +120,12 @@ my ($revokes) =
   slurp_file("$FindBin::RealBin/../../docs/releases.md") =~ /^### Check default privileges.*?```sql\n(.*?)```/ms;
 ask($leader, ask($leader, $revokes));
 is(exposed_roles(), '', '... and none after its advice');
+ask($leader, 'REVOKE SELECT ON pg_default_acl FROM PUBLIC');
+like(
+	findings(),
+	qr/privileges in schema quorum were not checked: permission denied for table pg_default_acl/,
+	'check names the error that prevented the test of privileges');
+ask($leader, 'GRANT SELECT ON pg_default_acl TO PUBLIC');
 
 my $anywhere = "host all all all scram-sha-256\n";
 my $rules = file_of(2, 'pg_hba.conf') =~ s/^hostnossl .*\n//mgr;
