@@ -24,6 +24,7 @@ typedef struct WatchState
 	bool		with_version;
 	bool		once;
 	bool		initialized;	/* the initial value has been printed */
+	bool		permanent_error;	/* the last error will not go away by retrying */
 	int			wait_seconds;	/* how long to tolerate having no leader; 0 = forever */
 	int64		leader_seen_at;	/* monotonic_ms() when a leader was last seen */
 	char		version[256];	/* what was printed last: the version of the quorum.config entry (""
@@ -49,12 +50,23 @@ COMMON_HELP
 static bool
 print_value_if_changed(PGconn *conn, const ConnSpec *spec, WatchState *watched, bool *changed)
 {
-	PGresult   *result = query_checked(conn, "SELECT version, value FROM quorum.config WHERE key = $1", 1,
-									   &watched->key, spec->timeout_ms);
-	const char *version = result_field(result, 0, "version");
+	PGresult   *result = query(conn, "SELECT version, value FROM quorum.config WHERE key = $1", 1,
+							   &watched->key, spec->timeout_ms, NULL, NULL);
+	const char *version;
 
-	if (result == NULL)
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+	{
+		watched->permanent_error = is_permanent_error(result);
+		if (result != NULL)
+			report_sql_error(result);
+		if (has_sqlstate(result, "42501"))
+			pg_log_error_hint("Role \"%s\" may not read the value. Use -U to name a superuser, or a role of your own "
+							  "after: GRANT USAGE ON SCHEMA quorum TO myrole; GRANT SELECT ON quorum.config TO myrole",
+							  PQuser(conn));
+		PQclear(result);
 		return false;
+	}
+	version = result_field(result, 0, "version");
 	version = version != NULL ? version : "";
 	*changed = !watched->initialized || strcmp(version, watched->version) != 0;
 	if (*changed)
@@ -173,7 +185,7 @@ has_leader_wait_expired(const WatchState *watched)
 
 /*
  * Run "pg_quorum watch", reconnecting after each failover.  Returns the exit code, which is
- * EXIT_NO_LEADER if there was no leader for the time given by --wait.
+ * EXIT_NO_LEADER if it found no leader for the time given by --wait.
  */
 int
 cmd_watch(int argc, char **argv)
@@ -208,12 +220,14 @@ cmd_watch(int argc, char **argv)
 
 		done = conn != NULL && (leader ? watch_leader : watch_config_key) (conn, spec, &watched);
 		PQfinish(conn);
+		if (watched.permanent_error)
+			return EXIT_USAGE;
 		if (!done && !interrupted())
 			sleep_ms(RETRY_MS);
 	}
 	if (done || interrupted())
 		return EXIT_FINE;
-	pg_log_error("there was no leader for %d s", watched.wait_seconds);
+	pg_log_error("could not find a leader for %d s", watched.wait_seconds);
 	pg_log_error_detail("The command has stopped waiting for a leader. The option --wait sets this time limit.");
 	pg_log_error_hint("See \"%s\".", command_line_for_hint("status"));
 	return EXIT_NO_LEADER;

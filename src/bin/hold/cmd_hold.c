@@ -96,24 +96,6 @@ report_error_if_changed(Hold *hold, const PGresult *error)
 }
 
 /*
- * Return true if the error is insufficient_privilege, undefined_function or invalid_schema_name,
- * which a retry cannot fix.
- */
-static bool
-is_permanent_error(const PGresult *result)
-{
-	static const char *const states[] = {"42501", "42883", "3F000"};
-	const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
-
-	for (size_t i = 0; state != NULL && i < lengthof(states); i++)
-	{
-		if (strcmp(state, states[i]) == 0)
-			return true;
-	}
-	return false;
-}
-
-/*
  * Run a query that returns one value on the leader, connecting first if necessary.  *start_us is
  * set to the time just before the query is sent.
  *
