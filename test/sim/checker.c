@@ -150,7 +150,17 @@ sim_check_send(Sim *sim, SimNode *node, const QuorumMessage *message)
 
 /* ---- publish: S1, S6 ---------------------------------------------------- */
 
-/* Who holds, durable, a record that this node wrote in its term? */
+/* Return true if the node had flushed this record of timeline "tli" before its last damage. */
+static bool
+held_before_damage(const SimNode *node, QuorumTerm tli, const SimCommit *record)
+{
+	return node->before_damage.tli == tli && record->end <= node->before_damage.lsn;
+}
+
+/*
+ * Return the nodes that have flushed a record that this node wrote in its term.  Damage may remove
+ * the record while its acknowledgement is in transit.  That node counts while it is recovering (S8).
+ */
 static uint32_t
 holders_of_term(const Sim *sim, const SimNode *node, QuorumTerm term)
 {
@@ -168,7 +178,8 @@ holders_of_term(const Sim *sim, const SimNode *node, QuorumTerm term)
 	{
 		const SimNode *other = &sim->nodes[i];
 
-		if (sim_log_holds(&other->log, other->log.flush, &first))
+		if (sim_log_holds(&other->log, other->log.flush, &first) ||
+			(other->disk_recovering && held_before_damage(other, term, &first)))
 			holders |= UINT32_C(1) << i;
 	}
 	return holders;
@@ -375,7 +386,7 @@ sim_check_commit(Sim *sim, SimNode *node, const SimCommit *commit, uint32_t rewo
 		const SimNode *other = &sim->nodes[i];
 
 		/* An asynchronous commit promises older WAL, which damage may have removed before it began. */
-		if (other->before_damage.tli == sim_log_end(&node->log).tli && commit->end <= other->before_damage.lsn)
+		if (held_before_damage(other, sim_log_end(&node->log).tli, commit))
 			rewound |= UINT32_C(1) << i;
 
 		/* Who held it and has been rewound since votes for nobody before it is whole (S8). */
