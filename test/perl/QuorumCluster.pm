@@ -548,16 +548,17 @@ sub kill_postmaster
 	$self->_gone($node, @children);
 }
 
+# Kill these servers at the same moment.  One after the other, a slow disk would give the later ones time to react.
 sub kill_all
 {
-	my ($self, $node) = @_;
-	my %pids = map { $_ => 1 } $self->processes($node), QuorumProcesses::inside($node->data_dir);
+	my ($self, @nodes) = @_;
+	my %pids = map { $_ => 1 } map { ($self->processes($_), QuorumProcesses::inside($_->data_dir)) } @nodes;
 	my @pids = keys %pids;
 
 	# Stopped first: nobody sees another one die.
 	kill 'STOP', @pids;
 	QuorumProcesses::kill_now(@pids);
-	$self->_gone($node, @pids);
+	$self->_gone($_, @pids) for @nodes;
 }
 
 # Wait for the end of the processes, so that the data directory can be started again.

@@ -132,7 +132,7 @@ QuorumProcesses::suspend($walwriter);
 $leader->safe_psql('postgres', q{SELECT pg_logical_emit_message(false, 'x', repeat('x', 35000000))});
 wait_for_sql($cluster, $leader, 'acknowledgements',
 	'bool_and(flush_lsn = pg_current_wal_flush_lsn()) FROM pg_stat_replication');
-$cluster->kill_all($_) for $lagging, $leader;
+$cluster->kill_all($lagging, $leader);
 start_lagging();
 $cluster->wait_until(
 	'a leader, or a notice of a loss',

@@ -162,7 +162,7 @@ $cluster->start($leader);
 is($cluster->wait_for_leader, $leader, 'the restarted leader serves instead of a standby with a backlog');
 
 $leader->safe_psql('postgres', 'INSERT INTO t VALUES (3)');
-$cluster->kill_all($_) for $standby, $leader;
+$cluster->kill_all($standby, $leader);
 $cluster->start($standby);
 $standby->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
 my $is_paused = sub { $standby->safe_psql('postgres', 'SELECT pg_is_wal_replay_paused()') eq 't' };

@@ -240,7 +240,7 @@ like(log_until($verdict), $verified, 'it verifies its WAL after the crash of one
 commit_row($cluster, $leader = $cluster->wait_for_leader);
 
 # Only the slow member and $leader have the last rows, and $old has more WAL than the slow member has replayed.
-$cluster->kill_all($_) for $slow, $leader;
+$cluster->kill_all($slow, $leader);
 TorturePower::undo($disk);
 like(restart_held(), $verified, 'it verifies several timelines after a power cut');
 $cluster->start($old);
@@ -337,7 +337,7 @@ $old = $leader;
 QuorumProcesses::suspend($leader->safe_psql(
 	'postgres', "SELECT pid FROM quorum.replication WHERE direction = 'to' AND node = '$other->{quorum_name}'"));
 emit(1);
-$cluster->kill_all($_) for $slow, $old;
+$cluster->kill_all($slow, $old);
 forget_acknowledgements($slow, $old);
 overwrite($end - $end % $page, "\0" x 24);
 restart_held();
@@ -376,7 +376,7 @@ my @place = split /\|/,
   $old->safe_psql('postgres', "SELECT * FROM pg_walfile_name_offset('0/0'::pg_lsn + @{[ emit(5 * $page) - $page ]})");
 my $confirmed = lsn_number(commit_row($cluster, $old));
 $cluster->wait_until('the saved position', sub { QuorumState::of($slow)->{confirmed_lsn} >= $confirmed });
-$cluster->kill_all($_) for $slow, $old;
+$cluster->kill_all($slow, $old);
 QuorumWalDamage::apply($old->data_dir . "/pg_wal/$place[0]", $place[1], 'zeroed');
 forget_acknowledgements($old);
 $cluster->start($_) for $old, $other;

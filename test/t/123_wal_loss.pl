@@ -62,9 +62,6 @@ sub wait_until_saved
 	return;
 }
 
-# The standbys come first, so that no election takes place.
-sub crash { $cluster->kill_all($_) for reverse @_; return }
-
 sub damage
 {
 	my ($node, $place, $kind) = @_;
@@ -88,7 +85,7 @@ sub elect_without_commit
 	$cluster->kill_all($behind);
 	my ($lsn, $place) = commit_row($leader);
 	wait_until_saved('confirmed_lsn', $lsn, $intact);
-	crash($leader, $intact);
+	$cluster->kill_all($leader, $intact);
 	damage($leader, $place, 'zeroed');
 	unlink floor_file($leader) or die "unlink: $!";
 	$cluster->start($_) for $leader, $behind;
@@ -126,7 +123,7 @@ QuorumProcesses::suspend(($cluster->process($leader, qr/walwriter/))[0]);
 my ($lsn, $place) =
   commit_row($leader, q{DO $$BEGIN PERFORM pg_logical_emit_message(false, 'x', repeat('x', 2500000)); END$$});
 wait_until_saved('floor_lsn', $lsn, $leader, $standby);
-crash($leader, $standby);
+$cluster->kill_all($leader, $standby);
 damage($leader, $place, 'zeroed');
 starts_with_alarm($leader, 'a former leader notices a zeroed page');
 $cluster->start($behind);
@@ -164,7 +161,7 @@ starts_with_alarm($standby, 'a damaged ack_floor is not taken for a low one');
 # ---- a rewind without a record of the quorum's position ----
 
 my @sessions = $cluster->write_alone($leader, 'INSERT INTO t VALUES (NULL)');
-crash($leader);
+$cluster->kill_all($leader);
 unlink floor_file($leader) or die "unlink: $!";
 $cluster->wait_for_leader;
 my $offset = $cluster->log_size($leader);
@@ -189,7 +186,7 @@ follow_advice('kept-commits', $problem, solved => sub { output_of('status', $int
 
 $intact = elect_without_commit(has_healed('the operator can give the commit up'));
 my @others = grep { $_ != $intact } $cluster->nodes;
-crash(@others);
+$cluster->kill_all(@others);
 $cluster->wait_until('a forced leader',
 	sub { defined $cluster->ask($intact, "SELECT quorum.force('$intact->{quorum_name}')") });
 $cluster->start_without_waiting($_) for @others;
@@ -200,7 +197,7 @@ $cluster->start_without_waiting($_) for @others;
 $_->safe_psql('postgres', 'SELECT pg_wal_replay_pause()') for $standby, $behind;
 ($lsn, $place) = commit_row($leader);
 wait_until_saved('floor_lsn', $lsn, $cluster->nodes);
-crash($leader, $standby, $behind);
+$cluster->kill_all($leader, $standby, $behind);
 damage($_, $place, 'changed') for $cluster->nodes;
 starts_with_alarm($_, "$_->{quorum_name} notices changed bytes") for $cluster->nodes;
 $cluster->wait_until(

@@ -191,7 +191,7 @@ unlike(
 	'a commit then needs neither its replay nor the third member');
 ok(-e QuorumRejoin::journal($node), '... and the journal remains');
 
-$cluster->kill_all($_) for $leader, $node;
+$cluster->kill_all($leader, $node);
 $offset = $cluster->log_size($node);
 $cluster->start_without_waiting($node);
 like(log_until($verdict), qr/votes while it replays/, 'after a crash, it verifies its WAL again');

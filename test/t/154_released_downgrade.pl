@@ -79,7 +79,7 @@ for my $witnesses (0, 1)
 		is_eventually(sub { $cluster->on($node, $summary) }, $written, "$node->{quorum_name} has every row");
 		unlike($cluster->log_since($node), qr/has lost WAL|keeps its data/, '... and has never reported lost WAL');
 	}
-	$cluster->kill_all($_) for $cluster->nodes;
+	$cluster->kill_all($cluster->nodes);
 }
 
 done_testing();

@@ -162,7 +162,7 @@ SKIP:
 # ---- shutdown without a quorum ----
 
 $leader->safe_psql('postgres', 'SELECT quorum.pause()');
-$cluster->kill_all($_) for $standby, $other;
+$cluster->kill_all($standby, $other);
 $writer->send('INSERT INTO t VALUES (4)');
 ok(waits($leader, $walsender, sub { streamed() =~ /id\[integer\]:4/ }), 'without standbys, the walsender waits');
 ok(PostgreSQL::Test::Utils::run_log([ 'pg_ctl', '-D', $leader->data_dir, '-m', 'fast', '-t', 45, 'stop' ]),

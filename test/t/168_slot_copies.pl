@@ -281,7 +281,7 @@ my $confirmed = slot_field($n2, 's', 'confirmed_flush_lsn');
 wait_for_state_of('s', $n1, $n3);
 sql('INSERT INTO t VALUES (9)');
 $cluster->wait_for_replay($_) for $n1, $n3;
-$cluster->kill_all($_) for $n1, $n3, $n2;
+$cluster->kill_all($n1, $n3, $n2);
 $cluster->start_without_waiting($n2);
 ok($cluster->seen_within(30, sub { slot_field($n2, 's', 'confirmed_flush_lsn') eq $confirmed }),
 	'a crashed leader recovers the position of its slot');

@@ -77,7 +77,7 @@ $writer->send(q{INSERT INTO t VALUES ('b_discarded')});
 $cluster->wait_until('the commit waits',
 	sub { $cluster->ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) });
 ok(is_held_back($leader, 'b_discarded'), 'it does not receive a commit that no quorum has');
-$cluster->kill_all($_) for @standbys;
+$cluster->kill_all(@standbys);
 kill 'CONT', @senders;
 ok($leader->stop('fast', fail_ok => 1), 'the waiting walsender does not block a shutdown');
 

@@ -54,7 +54,7 @@ for my $next (map { $cluster->node($_) } 2, 3, 1)
 # A restartpoint can begin before the server has heard from any other member.
 my $former = $cluster->leader;
 is(reserves_wal($former), 'f', 'the slots of a leader are past the unarchived WAL');
-$cluster->kill_all($_) for $cluster->followers, $former;
+$cluster->kill_all($cluster->followers, $former);
 $cluster->start_without_waiting($former);
 is_eventually(sub { reserves_wal($former) }, 't', 'a former leader reserves that WAL as soon as it replays');
 $cluster->start($_) for grep { $_ != $former } $cluster->nodes;

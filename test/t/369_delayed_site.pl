@@ -50,7 +50,7 @@ $cluster->wait_until(
 like(command_on($west, 'takeover', '--site=east'), qr/now at site east.*\n0$/s, 'and back');
 late_member();
 
-$cluster->kill_all($_) for $east, $west;
+$cluster->kill_all($east, $west);
 my $said;
 $cluster->wait_until('the lease is over',
 	sub { ($said = command_on($late, 'takeover', '--site=west', '--yes')) !~ /lease/ });

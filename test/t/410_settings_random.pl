@@ -238,7 +238,7 @@ cmp_ok($refused, '>', 0, "... and some refused: $refused");
 # Kill all servers, and check that they start with the accumulated settings.
 if (!$failure)
 {
-	$cluster->kill_all($_) for $cluster->nodes, @late;
+	$cluster->kill_all($cluster->nodes, @late);
 	$cluster->start_without_waiting($_) for $cluster->nodes, @late;
 	reading(sub { $cluster->wait_for_followers });
 	$cluster->wait_until('the late member lets clients in', sub { defined $cluster->ask($_, $reads) }) for @late;

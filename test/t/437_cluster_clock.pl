@@ -155,7 +155,7 @@ ok( $cluster->seen_within(
 rmdir $file or die "$file: $!";
 $cluster->wait_for_replay($_) for $cluster->followers;
 $_->safe_psql('postgres', 'CHECKPOINT') for $cluster->nodes;
-$cluster->kill_all($_) for $cluster->nodes;
+$cluster->kill_all($cluster->nodes);
 set_wrong($_, -86400) for $cluster->nodes;
 $cluster->start_without_waiting($_) for $cluster->nodes;
 is_later('all servers were lost, and their clocks are a day behind', 'far');

@@ -142,7 +142,7 @@ is(place($_, $role), $leader->{quorum_name}, "without a fit standby, a client of
 configure($unfit, 'ALTER SYSTEM RESET quorum.serve_reads');
 $cluster->wait_until('one is back', sub { http_status($unfit, '/replica') == 200 });
 
-$cluster->kill_all($_) for $other, $leader;
+$cluster->kill_all($other, $leader);
 $cluster->wait_until('no leader', sub { http_status($unfit, '/replica') == 503 });
 like(place($unfit, $role), qr/leader.*cannot be reached/, 'a standby without a leader rejects readers');
 
