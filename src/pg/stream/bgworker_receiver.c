@@ -39,6 +39,7 @@
 #include "base/background_worker.h"
 #include "base/compat.h"
 #include "base/guc.h"
+#include "base/remote_query.h"
 #include "base/shmem.h"
 #include "base/slot_name.h"
 #include "bgworker_receiver.h"
@@ -265,7 +266,8 @@ pgq_receiver_connect(PgqReceiver *receiver, const QuorumMember *upstream)
 	if (receiver->conn == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("could not connect to the leader: %s", reason)));
+				 errmsg("could not connect to the leader: %s",
+						pgq_remote_error_cause(reason, upstream->pg_port))));
 	refused_since = 0;
 }
 
