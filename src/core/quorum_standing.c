@@ -110,7 +110,7 @@ quorum_may_stand(const QuorumNode *node, const char **reason)
 	else if (node->facts.fsync_off)
 		why = QUORUM_FSYNC_TEXT;
 	else if (node->facts.postmaster_hangs)
-		why = QUORUM_HUNG_TEXT;
+		why = node->facts.smart_shutdown ? QUORUM_SMART_STOP_TEXT : QUORUM_HUNG_TEXT;
 	else if (!node->facts.promotable)
 		why = unfit_history;
 	else if (too_many_terms(node))

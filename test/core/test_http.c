@@ -529,7 +529,7 @@ test_problem_kinds(void)
 
 	/* Only the standby itself knows these reasons why it cannot be elected. */
 	static const char *const obstacles[] = {
-		QUORUM_FSYNC_TEXT, QUORUM_HUNG_TEXT, QUORUM_HISTORY_TEXT, QUORUM_TERMS_TEXT
+		QUORUM_FSYNC_TEXT, QUORUM_HUNG_TEXT, QUORUM_SMART_STOP_TEXT, QUORUM_HISTORY_TEXT, QUORUM_TERMS_TEXT
 	};
 
 	fill(2, "b");

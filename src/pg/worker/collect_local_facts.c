@@ -465,9 +465,9 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	/*
 	 * A standby in a smart shutdown would accept no connections as the leader either (hazard H241).
 	 */
-	if (facts->phase != QUORUM_PHASE_PRIMARY &&
-		pg_atomic_read_u32(&pgq_shared->smart_shutdown) != 0)
-		facts->postmaster_hangs = true;
+	facts->smart_shutdown = facts->phase != QUORUM_PHASE_PRIMARY &&
+		pg_atomic_read_u32(&pgq_shared->smart_shutdown) != 0;
+	facts->postmaster_hangs |= facts->smart_shutdown;
 	facts->sync_ready = true;
 	facts->segment_size = (uint64) wal_segment_size;
 	facts->source = facts->phase == QUORUM_PHASE_PRIMARY ? QUORUM_NO_NODE : report.last_source;
