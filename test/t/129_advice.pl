@@ -20,6 +20,8 @@ sub output_of
 	my ($number, @command) = @_;
 	my $input = ref $command[0] ? shift @command : \undef;
 
+	# With the name that the test modules set, the command would fire the login trigger, which waits for a leader.
+	delete local $ENV{PGAPPNAME};
 	IPC::Run::run([ 'pg_quorum', @command, '-D', node($number)->data_dir ], '<', $input, '>&', \my $output);
 	return $output;
 }
