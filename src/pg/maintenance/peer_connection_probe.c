@@ -111,14 +111,10 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 		announce_new_access_rules(Max(last.reloaded_at, PgStartTime));
 }
 
-static void
-ignore_line(const char *line, void *arg)
-{
-}
-
 /*
  * Have the other members start a probe.  We log in to each with an application name that
- * pgq_connection_probe_on_login() knows.  Runs in the maintenance worker.
+ * pgq_connection_probe_on_login() knows.  The login must need no database, because the change to
+ * be announced may have made that fail.  Runs in the maintenance worker.
  */
 void
 pgq_connection_probe_request_from_others(void)
@@ -136,7 +132,7 @@ pgq_connection_probe_request_from_others(void)
 			!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
 			continue;
 		pgq_conninfo_add(&source.conninfo, "application_name", NEW_RULES_APPLICATION);
-		(void) pgq_rejoin_peer_run_sql_with_callback(&source, "", NULL, ignore_line, NULL);
+		pgq_rejoin_peer_log_in(&source);
 	}
 }
 

@@ -703,6 +703,22 @@ pgq_rejoin_peer_run_sql_with_callback(const PgqSource *source, const char *sql, 
 	return run_psql(source, last_database, "database", sql, more, line, arg);
 }
 
+/* Open and close a physical replication connection to the source.  A failure is ignored. */
+void
+pgq_rejoin_peer_log_in(const PgqSource *source)
+{
+	static PgqConninfo conninfo;
+	const char *arguments[] = {"-XAtqw", "-d", conninfo.text, "-c", "IDENTIFY_SYSTEM", NULL};
+	PgqProgramServer server =
+		{.secrets = &source->secrets, .is_suspect = is_replaced_leader, .arg = source};
+	char		output[QUORUM_REASON_SIZE];
+
+	conninfo = source->conninfo;
+	pgq_conninfo_add(&conninfo, "replication", "true");
+	pgq_conninfo_add(&conninfo, "target_session_attrs", "any");
+	(void) pgq_program_run("psql", arguments, &server, save_last_line, output);
+}
+
 /*
  * Have the source read all files of a base backup and verify their checksums, without sending them.
  * Returns false, with "reason" set, if that fails.
