@@ -3,6 +3,9 @@
 
 use QuorumTest;
 
+# The query of a login trigger would wait too, before the session can choose its quorum.read_consistency.
+use QuorumStrict without => ['login_trigger'];
+
 my $version = int(`pg_config --version` =~ /(\d+)/ ? $1 : 0);
 my $publisher = PostgreSQL::Test::Cluster->new('publisher');
 $publisher->init(allows_streaming => 'logical');
