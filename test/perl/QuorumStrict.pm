@@ -53,6 +53,7 @@ sub is_used
 
 # The test's own clients have the program's name, and write nothing.  They must be able to examine a leader that cannot
 # commit, and must not add WAL.  A message in the WAL makes a commit wait like a row, and needs no table in every test.
+# A leader that serves no reads refuses even the condition, so a test that examines one must do without the trigger.
 my $login_trigger = <<'END';
 CREATE FUNCTION record_login() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
   IF current_setting('application_name') !~ '^psql$|\.pl$' AND NOT pg_is_in_recovery() THEN

@@ -8,6 +8,7 @@ use PostgreSQL::Test::Cluster;
 use QuorumAlerts;
 use QuorumByCommand;
 use QuorumLostLeader;
+use QuorumStrict without => ['login_trigger'];    # a leader that does not serve refuses its query
 use QuorumState;
 use Time::HiRes qw(time usleep);
 

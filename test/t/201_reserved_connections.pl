@@ -5,7 +5,7 @@
 use QuorumTest;
 use QuorumByCommand;
 use QuorumLostLeader;
-use QuorumStrict admit => ['host all app 127.0.0.1/32 scram-sha-256'];
+use QuorumStrict admit => ['host all app,streamer 127.0.0.1/32 scram-sha-256'];
 use Time::HiRes qw(time usleep);
 
 my $app = 'host=127.0.0.1 user=app password=app';
