@@ -21,7 +21,7 @@ use Test::More;
 use Time::HiRes qw(time usleep);
 
 our @EXPORT = qw($sockets $token $database %port @settings directory place log_of run_it ask wait_until leader kill_node reserve_port_pair);
-our @EXPORT_OK = qw(command command_output command_or_bail command_succeeds succeeds pg_ctl file_of);
+our @EXPORT_OK = qw(command command_output command_or_bail command_succeeds succeeds pg_ctl file_of saved_databases);
 
 my $count = 6;
 my $base;
@@ -71,6 +71,14 @@ sub log_of
 	my ($number, $offset) = @_;
 	my $file = directory($number) . '/server.log';
 	return -e $file ? slurp_file($file, $offset // 0) : '';
+}
+
+# Return the database names that a node has saved, one per line.  The file appears only some time after its first start.
+sub saved_databases
+{
+	my ($number) = @_;
+	my $file = directory($number) . '/pg_quorum/databases';
+	return -e $file ? slurp_file($file) : '';
 }
 
 # If the command is "pg_quorum init --initdb" for a new node, run its initdb first, and make the result strict.  The

@@ -4,7 +4,7 @@
 
 use QuorumTest;
 use QuorumAdvice;
-use QuorumByCommand qw(:DEFAULT succeeds);
+use QuorumByCommand qw(:DEFAULT saved_databases succeeds);
 use QuorumPreload;
 
 # TCP logins fail as long as a file with the name of the fault is in the data directory.  The file "held"
@@ -102,7 +102,8 @@ $output = output_with_fault(1, 'closed_at_127.0.0.1', 'status');
 like($output, qr/\A(?!.*warning).*n1 +leader/s, '... but tries the latter too');
 
 ask(1, "CREATE DATABASE $_") // die for qw(shop stock);
-wait_until('the list of databases', sub { slurp_file(directory(1) . '/pg_quorum/databases') =~ /^stock$/m });
+ask(1, 'SELECT pg_reload_conf()') // die;    # makes the server save its list again
+wait_until('the list of databases', sub { saved_databases(1) =~ /^stock$/m });
 my $hba = directory(1) . '/pg_hba.conf';
 my $usual_rules = slurp_file($hba);
 
