@@ -119,6 +119,27 @@ sub start_vip_managers
 	return;
 }
 
+# Wait until only the leader's host has the virtual IP address.  The vip-manager of a host that was cut off can
+# keep it for 30 seconds, and would not announce it after another election in that time: see docs/monitoring.md.
+sub await_virtual_address
+{
+	my ($self, $leader) = @_;
+	my $cluster = $self->{cluster};
+	my $has_address = sub {
+		return grep { / \Q$self->{virtual_address}\E$/ }
+		  QuorumNodes::read_lines('/proc/' . $cluster->postmaster_pid($_[0]) . '/net/fib_trie');
+	};
+
+	return if !-x $vip_manager;
+	$cluster->wait_for(
+		60,
+		'only the leader has the virtual IP address',
+		sub {
+			$has_address->($leader) && !grep { $_ != $leader && $has_address->($_) } $cluster->nodes;
+		});
+	return;
+}
+
 sub start
 {
 	my ($self, $leader) = @_;

@@ -171,6 +171,7 @@ sub await_health
 			'all members are healthy',
 			sub { !$servers->complaints($site->{leader} = find_primary($servers)) },
 			sub { sleep 0.5 });
+		$site->{ways}->await_virtual_address($site->{leader});
 		return $site->{leader};
 	}
 	$servers->wait_for(
