@@ -126,7 +126,8 @@ sub await_virtual_address
 	my ($self, $leader) = @_;
 	my $cluster = $self->{cluster};
 	my $has_address = sub {
-		return grep { / \Q$self->{virtual_address}\E$/ }
+		return
+		  grep { / \Q$self->{virtual_address}\E$/ }
 		  QuorumNodes::read_lines('/proc/' . $cluster->postmaster_pid($_[0]) . '/net/fib_trie');
 	};
 
