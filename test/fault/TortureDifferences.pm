@@ -14,6 +14,11 @@ use QuorumNodes;
 my $password = 'of-all-members';
 my $rules = join '', map { "host replication postgres $_ scram-sha-256\n" } '10.99.0.0/16', 'fd99::/16';    # placed before the trust rules
 my $closed = join '', map { "host replication all $_ reject\n" } '10.99.0.0/16', 'fd99::/16';
+my @odd_variables = (
+	'PGPASSWORD=wrong', 'PGHOSTADDR=127.0.0.2',
+	'PGSSLMODE=verify-full', 'PGOPTIONS=-c nonsense=1',
+	'PGSERVICE=nowhere', 'PGTARGETSESSIONATTRS=standby',
+	'PGUSER=nobody');
 
 sub difference_menu
 {
@@ -84,19 +89,35 @@ sub odd_environment
 	my ($self) = @_;
 	my $node = $self->victim;
 	my $pid = $self->alive($node) // return;
-	my $before = $node->{environment};
-	my $variable = $self->pick(
-		'PGPASSWORD=wrong', 'PGHOSTADDR=127.0.0.2',
-		'PGSSLMODE=verify-full', 'PGOPTIONS=-c nonsense=1',
-		'PGSERVICE=nowhere', 'PGTARGETSESSIONATTRS=standby',
-		'PGUSER=nobody');
-	$node->{environment} = [ @$before, $variable ];
+	my $variable = $self->pick(@odd_variables);
+	push @{ $node->{environment} }, $variable;
 	$self->later(
 		$self->between(4, 10),
 		"the next shell of $node->{name} has no $variable",
-		sub { $node->{environment} = $before });
+		sub {
+			$node->{environment} = [ grep { $_ ne $variable } @{ $node->{environment} } ];
+		});
 	kill 'KILL', $pid;
 	return "kill -9 of the postmaster of $node->{name}, which starts with $variable";
+}
+
+# Kill the postmasters that still have such a variable, and return their number.  The members must become healthy in
+# spite of it, but PostgreSQL's own apply worker obeys it and then cannot reach the publisher.
+sub end_odd_environments
+{
+	my ($self) = @_;
+	my %is_odd = map { $_ => 1 } @odd_variables;
+	my $killed = 0;
+
+	for my $node ($self->{cluster}->nodes)
+	{
+		my $pid = $self->alive($node) // next;
+
+		next if !grep { $is_odd{$_} } map { split /\0/ } QuorumNodes::read_lines("/proc/$pid/environ");
+		$self->say_so("kill -9 of the postmaster of $node->{name}, which still has an odd environment");
+		$killed += kill 'KILL', $pid;
+	}
+	return $killed;
 }
 
 sub other_rules

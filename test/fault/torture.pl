@@ -278,6 +278,7 @@ my $fine = eval {
 	my $healthy_at = time();
 	my $leader = wait_healthy($nemesis);
 	printf "every member is whole %.1f s after the last fault\n", time() - $healthy_at;
+	$leader = wait_healthy($nemesis) if $nemesis->end_odd_environments;
 	stop_clients();
 	$cluster->stop_bulk($bulk_pid, $leader) if $bulk_pid;
 	undef $bulk_pid;
