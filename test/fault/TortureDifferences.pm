@@ -15,10 +15,8 @@ my $password = 'of-all-members';
 my $rules = join '', map { "host replication postgres $_ scram-sha-256\n" } '10.99.0.0/16', 'fd99::/16';    # placed before the trust rules
 my $closed = join '', map { "host replication all $_ reject\n" } '10.99.0.0/16', 'fd99::/16';
 my @odd_variables = (
-	'PGPASSWORD=wrong', 'PGHOSTADDR=127.0.0.2',
-	'PGSSLMODE=verify-full', 'PGOPTIONS=-c nonsense=1',
-	'PGSERVICE=nowhere', 'PGTARGETSESSIONATTRS=standby',
-	'PGUSER=nobody');
+	'PGPASSWORD=wrong', 'PGHOSTADDR=127.0.0.2', 'PGSSLMODE=verify-full', 'PGOPTIONS=-c nonsense=1',
+	'PGSERVICE=nowhere', 'PGTARGETSESSIONATTRS=standby', 'PGUSER=nobody');
 
 sub difference_menu
 {
