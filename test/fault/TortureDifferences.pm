@@ -99,8 +99,8 @@ sub odd_environment
 	return "kill -9 of the postmaster of $node->{name}, which starts with $variable";
 }
 
-# Kill the postmasters that still have such a variable, and return their number.  The members must become healthy in
-# spite of it, but PostgreSQL's own apply worker obeys it and then cannot reach the publisher.
+# Kill the postmasters that still run with one of @odd_variables, and return their number.  A member must become healthy
+# despite these variables, but PostgreSQL's apply worker obeys them, and may then fail to reach the publisher.
 sub end_odd_environments
 {
 	my ($self) = @_;
