@@ -389,7 +389,7 @@ step_certificate()
 
 step_extension()
 {
-	follow image.tag=1.9-pg15-2
+	follow image.tag=2.0-pg15-2
 	verify 3
 	follow LEADER=
 	follow 'CREATE EXTENSION'

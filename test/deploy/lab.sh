@@ -146,7 +146,7 @@ build_variants()
 {
 	install_base trixie
 	git -C "$sources" archive --prefix=release-1.4/ $release_1_4 control/helm | tar -x -C "$LAB"
-	online /sources/test/deploy/lab.sh _build bookworm '1.9-pg15-2"'
+	online /sources/test/deploy/lab.sh _build bookworm '2.0-pg15-2"'
 	online /sources/test/deploy/lab.sh _build trixie 'PG_MAJOR='
 }
 
@@ -222,7 +222,7 @@ action=${1:-}
 case $action in
 	test) run_test "$@" ;;
 	install) install_missing ;;
-	image) online /sources/test/deploy/lab.sh _build bookworm '1.9-pg15" .' ;;
+	image) online /sources/test/deploy/lab.sh _build bookworm '2.0-pg15" .' ;;
 	variants) build_variants ;;
 	start) start ;;
 	stop) stop ;;

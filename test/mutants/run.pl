@@ -30,7 +30,7 @@ use Time::HiRes qw(time);
 my $usage = "usage: run.pl [--check | --page | --record] [--suites fast|all|KIND,...] [--jobs N] [--all] [--logs DIR]\n"
   . "              [--set safety|new|rest] [--since COMMIT] [--sample N] [--seed N] [--quick] [NAME...]\n";
 my $source = "$FindBin::RealBin/../..";
-my %option = (suites => 'all', jobs => 1, since => '972a4b12', seed => 1);
+my %option = (suites => 'all', jobs => 1, since => '080c9ee5', seed => 1);
 Getopt::Long::GetOptions(\%option, 'check', 'page', 'record', 'suites=s', 'jobs=i', 'all', 'quick', 'logs=s', 'set=s', 'since=s', 'sample=i', 'seed=i')
   or do { print STDERR $usage; exit 2 };
 chdir $source or die "$source: $!\n";
