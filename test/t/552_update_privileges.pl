@@ -79,7 +79,7 @@ is( $node->safe_psql(
 	't|f',
 	'... also those of another superuser, for the rest of the transaction');
 
-for my $version (map { "1.$_" } 0 .. 8)
+for my $version (map { "1.$_" } 0 .. 9)
 {
 	my $after = $node->safe_psql('postgres', <<"SQL");
 CREATE EXTENSION pg_quorum VERSION '$version';
