@@ -28,9 +28,6 @@ my @indispensable = qw(A4 D1 M4 R5 R25 S1 S2 S3 S5 S6 S7 S8 V1 V2 V3 V7 V8 V9);
 
 sub fast_suites { return @fast }
 
-# Up to release 1.4 the suite "cutover" was called "turns".  SUITES and the lists that --since reads may use that name.
-sub current_name { my ($suite) = @_; return $suite =~ s/^turns\b/cutover/r }
-
 # Every mutant: { name, hole, section, edits => [{ file, function, old, new }], kills => [...] }.
 sub read_all
 {
@@ -144,7 +141,7 @@ sub read_section
 sub suite
 {
 	my ($text, $at) = @_;
-	my ($call, $says) = split /: /, current_name($text), 2;
+	my ($call, $says) = split /: /, $text, 2;
 	my ($kind, @words) = split ' ', $call;
 
 	die "$at: no suite is called $kind\n" if !$known{$kind};

@@ -4,7 +4,7 @@
 #
 # perl test/mutants/run.pl [--suites fast|all|KIND,…] [--jobs N] [--all] [--logs DIR] [NAME…]
 #	prints a table.  --all: every suite of the list, not only the first that notices.
-#	--set safety|new|rest [--since COMMIT], --sample N [--seed N]: a subset, see MutantSelection.pm.
+#	--sample N [--seed N]: a random subset.
 #	--quick: run "make test" instead of the listed suites, to measure how many mutants it kills alone.
 #	A suite must pass on the unchanged sources before it may kill anybody.
 # perl test/mutants/run.pl --check		does every edit still apply, and can each test fail with the listed text?
@@ -16,10 +16,10 @@ use strict;
 use warnings;
 use FindBin ();
 use lib "$FindBin::RealBin", "$FindBin::RealBin/../perl";
+use Digest::SHA ();
 use Getopt::Long ();
 use IO::Handle;
 use MutantList;
-use MutantSelection;
 use MutantSuites;
 use POSIX ();
 use QuorumNodes;
@@ -28,10 +28,10 @@ use Storable ();
 use Time::HiRes qw(time);
 
 my $usage = "usage: run.pl [--check | --page | --record] [--suites fast|all|KIND,...] [--jobs N] [--all] [--logs DIR]\n"
-  . "              [--set safety|new|rest] [--since COMMIT] [--sample N] [--seed N] [--quick] [NAME...]\n";
+  . "              [--sample N] [--seed N] [--quick] [NAME...]\n";
 my $source = "$FindBin::RealBin/../..";
-my %option = (suites => 'all', jobs => 1, since => '080c9ee5', seed => 1);
-Getopt::Long::GetOptions(\%option, 'check', 'page', 'record', 'suites=s', 'jobs=i', 'all', 'quick', 'logs=s', 'set=s', 'since=s', 'sample=i', 'seed=i')
+my %option = (suites => 'all', jobs => 1, seed => 1);
+Getopt::Long::GetOptions(\%option, 'check', 'page', 'record', 'suites=s', 'jobs=i', 'all', 'quick', 'logs=s', 'sample=i', 'seed=i')
   or do { print STDERR $usage; exit 2 };
 chdir $source or die "$source: $!\n";
 chomp($source = `pwd`);
@@ -50,7 +50,7 @@ exit(@complaints ? 1 : 0) if $option{check} || @complaints;
 my %wanted = map { $_ => 1 } map { split /[ ,]+/ } @ARGV;
 for my $name (keys %wanted) { die "no mutant is called $name\n" if !grep { $_->{name} eq $name } @mutants }
 my @kinds = $option{suites} eq 'fast' ? MutantList::fast_suites() : split /[ ,]+/, $option{suites};
-my %kinds = map { MutantList::current_name($_) => 1 } @kinds;
+my %kinds = map { $_ => 1 } @kinds;
 my $without = 0;
 
 @mutants = grep { !%wanted || $wanted{ $_->{name} } } @mutants;
@@ -61,8 +61,12 @@ if ($option{suites} ne 'all')
 	@mutants = grep { @{ $_->{kills} } } @mutants;
 }
 @mutants = grep { @{ $_->{edits} } } @mutants if $option{quick};    # the others are options of a simulator
-@mutants = MutantSelection::in_set($option{set}, $option{since}, @mutants) if defined $option{set};
-@mutants = MutantSelection::sample($option{sample}, $option{seed}, @mutants) if defined $option{sample};
+if (defined $option{sample})
+{
+	# The order depends only on the seed and the names, so a new mutant leaves most of the sample unchanged.
+	my %key = map { $_->{name} => Digest::SHA::sha1("$option{seed} $_->{name}") } @mutants;
+	@mutants = grep { defined } (sort { $key{ $a->{name} } cmp $key{ $b->{name} } } @mutants)[ 0 .. $option{sample} - 1 ];
+}
 die "no mutant is left to run\n" if !@mutants;
 if ($option{quick})
 {
