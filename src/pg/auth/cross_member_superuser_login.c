@@ -13,8 +13,8 @@
  * cannot log in, the session switches to the role at the end of its startup instead.  The
  * originating member and role are logged, and the role is recorded as the author of changes.
  *
- * The role's name follows the proof in hex, after a period, where release 1.3 ignores it.  It needs
- * no MAC, because a superuser can assume any role's name anyway.
+ * The role's name follows the proof in hex, after a period.  It needs no MAC, because a superuser
+ * can assume any role's name anyway.
  *
  * This grants no new privilege: the cluster secret and the replication role already suffice to add
  * a server and make it the leader (see docs/security.md).
@@ -148,8 +148,7 @@ set_superuser_role_at_startup(XactEvent event, void *arg)
 
 /*
  * Store the role name that follows a valid proof in delegating_role.  Returns NULL, or the reason
- * if that role is not a superuser here, as can happen when the standby lags.  A proof of release
- * 1.3 has no name.
+ * if that role is not a superuser here, as can happen when the standby lags.
  */
 static const char *
 read_delegating_role(const char *proof)
@@ -158,7 +157,7 @@ read_delegating_role(const char *proof)
 
 	StaticAssertStmt(NAMEDATALEN >= 64, "the format below reads up to 63 bytes");
 	if (sscanf(proof, "%*[0-9].%*[0-9].%*[0-9a-f].%126[0-9a-f]", hex) != 1)
-		return NULL;
+		return "The authentication token names no role.";
 	(void) hex_decode(hex, strlen(hex) / 2 * 2, delegating_role);
 	return superuser_arg(get_role_oid(delegating_role, true)) ? NULL :
 		"The role that requested the login is not a superuser on the leader.";
