@@ -391,15 +391,17 @@ quorum_plan_election(QuorumNode *node)
 }
 
 /*
- * The connection to the leader has broken.  Start to probe it (rule L4), and expect the best of the
- * other candidates to succeed it.  This node is left out, because it needs no stream if it wins.
+ * The connection to the leader has broken.  Start to probe it, if quorum.death_proof is on (rule
+ * L4), and expect the best of the other candidates to succeed it.  This node is left out, because
+ * it needs no stream if it wins.
  */
 void
 quorum_doubt_leader(QuorumNode *node)
 {
 	QuorumCandidate best = {0};
 
-	node->standing.probe_at = node->now.mono;
+	if (node->config.death_proof)
+		node->standing.probe_at = node->now.mono;
 	for (int i = 0; i < node->hard.members.count; i++)
 	{
 		QuorumCandidate other = quorum_candidate(node, i);

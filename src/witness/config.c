@@ -203,7 +203,6 @@ witness_configure(WitnessSettings *settings, const char *const *options, int cou
 	memset(settings, 0, sizeof(*settings));
 	settings->port = default_quorum_port(DEF_PGPORT);
 	settings->lease_ms = LEASE_MS_DEFAULT;
-	settings->death_proof = true;
 	strlcpy(settings->secret_file, WITNESS_SECRET, sizeof(settings->secret_file));
 	if (!read_conf(settings))
 		return false;

@@ -112,7 +112,7 @@ static bool
 driver_act(void *arg, const QuorumAction *action)
 {
 	(void) arg;
-	if (action->type == QUORUM_ACTION_PROBE && settings.death_proof)
+	if (action->type == QUORUM_ACTION_PROBE)
 		pgq_transport_probe(action->peer);
 	return true;
 }
@@ -195,6 +195,7 @@ configuration(void)
 	QuorumConfig config = quorum_config_without_data((QuorumTime) settings.lease_ms * 1000);
 
 	config.deputy = settings.deputy;
+	config.death_proof = settings.death_proof;
 	config.priority = settings.priority;
 	config.pg_port = settings.pg_port;
 	return config;

@@ -401,7 +401,7 @@ unblocks_replay(QuorumLsn lsn, QuorumVerdict verdict, QuorumTime delay, bool man
 	(void) test_facts(&host);
 	message = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
 	(void) test_message(&host, &message);
-	(void) test_peer(&host, QUORUM_EVENT_PEER_DEAD, 3);
+	(void) test_peer(&host, QUORUM_EVENT_PEER_RESTARTED, 3);
 	(void) test_tick_at(&host, host.now.mono + delay);
 	message = test_from(&host, 2, QUORUM_MSG_PRE_VOTE_REPLY, 1);
 	message.position.lsn = lsn;

@@ -149,6 +149,12 @@ losses(void)
 	beat = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, 1);
 	(void) test_message(&host, &beat);
 	(void) test_peer(&host, QUORUM_EVENT_PEER_LOST, 2);
+	test_claim(host.acted_count == 0, "by default, the leader's ports are not probed");
+	(void) test_peer(&host, QUORUM_EVENT_PEER_DEAD, 2);
+	test_claim(host.node.leader == 2 && host.view.promise_until_mono > host.now.mono,
+			   "by default, refused connections end no promise (L4)");
+	host.node.config.death_proof = true;
+	(void) test_peer(&host, QUORUM_EVENT_PEER_LOST, 2);
 	test_claim(host.node.leader == 2 && host.acted_count == 1 &&
 			   host.acted[0].type == QUORUM_ACTION_PROBE,
 			   "a broken connection is no proof: it is probed");
@@ -222,7 +228,7 @@ slow_votes(void)
 	beat = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, host.node.hard.term + 1);
 	beat.lease_us = LEASE;
 	(void) test_message(&host, &beat);
-	(void) test_peer(&host, QUORUM_EVENT_PEER_DEAD, 2);
+	(void) test_peer(&host, QUORUM_EVENT_PEER_RESTARTED, 2);
 	test_until_it_asks(&host);
 	(void) test_vote(&host, 3, QUORUM_MSG_PRE_VOTE_REPLY, host.node.hard.term + 1);
 	test_claim(end_round() == rounds[0], "rounds are short again when a member has led");

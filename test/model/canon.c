@@ -61,6 +61,7 @@ canon_init(Local *local)
 	config.auto_rewind = config.deputy = scope.rewinds > 0;
 	if (local->disk.node_id == (QuorumNodeId) scope.witness + 1)
 		config = quorum_config_without_data(LEASE);
+	config.death_proof = true;	/* adds to the ways in which a promise ends */
 	quorum_init(&local->node, &config, &local->disk, 1, (QuorumInstant) {NOW, NOW, NOW});
 }
 

@@ -129,6 +129,8 @@ set_option(Scenario *scenario, char **words, int count)
 		options->witnesses = atoi(words[1]);
 	else if (count == 2 && strcmp(words[0], "strict") == 0)
 		options->strict = strcmp(words[1], "on") == 0;
+	else if (count == 2 && strcmp(words[0], "death-proof") == 0)
+		options->death_proof = strcmp(words[1], "on") == 0;
 	else if (count == 2 && strcmp(words[0], "seed") == 0)
 		options->seed = strtoull(words[1], NULL, 0);
 	else if (count == 3 && strcmp(words[0], "priority") == 0 && atoi(words[1]) >= 1 &&

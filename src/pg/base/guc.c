@@ -45,7 +45,7 @@ int			pgq_heartbeat_interval = 0;
 int			pgq_promotion_limit = 60000;
 int			pgq_priority = 100;
 int			pgq_take_back_after = 60;
-bool		pgq_death_proof = true;
+bool		pgq_death_proof = false;
 bool		pgq_optimize_recovery = true;
 bool		pgq_allow_local_commit = false;
 bool		pgq_strict = false;
@@ -123,7 +123,7 @@ static const Setting settings[] = {
 		"When off, the cluster waits for the last leader or for \"pg_quorum failover\".",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_automatic_failover, 0, 0},
 	{"quorum.death_proof", "Treats the leader as dead when both of its ports refuse connections.",
-		"Turn it off if a firewall rejects connections on behalf of running hosts.",
+		"If a firewall refuses them for a running leader, two leaders then serve at once.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_death_proof, 0, 0},
 	{"quorum.optimize_recovery", "Replays rapid commits in batches, and shortens promotions.",
 		"Affects only performance.",
@@ -378,6 +378,7 @@ pgq_guc_build_core_config(QuorumConfig *config)
 	config->take_back_us = pgq_take_back_after * USECS_PER_SEC;
 	config->pg_port = (uint16) PostPortNumber;
 	config->manual_failover = !pgq_automatic_failover;
+	config->death_proof = pgq_death_proof;
 	config->strict = pgq_strict;
 	config->auto_rewind = pgq_auto_rewind;
 
