@@ -1,5 +1,5 @@
-# Test that the guards work although another library replaces hooks without calling the previous ones, whether the server
-# or a session loads it.
+# Test that the guards work although a preloaded library replaces hooks without calling the previous ones, and that a
+# session can load libraries that change their own hooks at any time.
 
 use QuorumTest;
 use QuorumPreload;
@@ -44,8 +44,33 @@ void _PG_init(void)
 #endif
 }
 C
-my ($preloaded, $loaded) =
-  map { QuorumPreload::library($_, $code, "-I$headers", '-D_GNU_SOURCE') } qw(preloaded loaded);
+my $preloaded = QuorumPreload::library('preloaded', $code, "-I$headers", '-D_GNU_SOURCE');
+my $tracing = QuorumPreload::library('tracing', <<'C', "-I$headers", '-D_GNU_SOURCE');
+#include "postgres.h"
+#include "executor/executor.h"
+#include "tcop/utility.h"
+PG_MODULE_MAGIC;
+static ExecutorStart_hook_type next_start;
+static ProcessUtility_hook_type next_utility;
+static void start(QueryDesc *query, int flags) { next_start(query, flags); }
+static void utility(PlannedStmt *plan, const char *text, bool read_only, ProcessUtilityContext context,
+					ParamListInfo params, QueryEnvironment *env, DestReceiver *dest, QueryCompletion *completion)
+{
+	next_utility(plan, text, read_only, context, params, env, dest, completion);
+}
+PG_FUNCTION_INFO_V1(trace);
+Datum trace(PG_FUNCTION_ARGS)
+{
+	if (!PG_GETARG_BOOL(0))
+		ExecutorStart_hook = next_start, ProcessUtility_hook = next_utility;
+	else if (ExecutorStart_hook != start)
+	{
+		next_start = ExecutorStart_hook, next_utility = ProcessUtility_hook;
+		ExecutorStart_hook = start, ProcessUtility_hook = utility;
+	}
+	PG_RETURN_VOID();
+}
+C
 
 my $cluster = QuorumCluster->new('hooks', nodes => 3, conf => <<"CONF");
 shared_preload_libraries = 'pg_quorum, $preloaded'
@@ -95,19 +120,19 @@ is(scalar(() = $notices =~ /Seq Scan on t .*actual/g), 1, 'a library that calls 
 
 $leader->safe_psql(
 	'postgres',
-	qq{CREATE ROLE preloading LOGIN SUPERUSER; ALTER ROLE preloading SET session_preload_libraries = '$loaded';
+	qq{CREATE FUNCTION trace(bool) RETURNS void LANGUAGE c AS '$tracing';
 	BEGIN; INSERT INTO t VALUES (2); PREPARE TRANSACTION 'p'});
 my %preparations = (
-	'shared_preload_libraries' => 'SELECT 1',
-	'session_preload_libraries' => '\connect postgres preloading',
-	'LOAD' => "LOAD '$loaded'");
+	'preloaded' => 'SELECT 1',
+	'installed unless present' => 'SELECT trace(true); SELECT trace(true); SELECT 1',
+	'removed and installed again' => 'SELECT trace(true); SELECT trace(false), trace(true); SELECT 1');
 my @trials;
 for my $how (sort keys %preparations)
 {
 	for my $statement ('TABLE t', q{COMMIT PREPARED 'p'})
 	{
 		my $session = $cluster->session($leader);
-		$session->ask("$preparations{$how}\n");
+		like($session->ask($preparations{$how}), qr/1$/, "$how: the session works");
 		push @trials, [ $session, $statement, $how ];
 	}
 }
