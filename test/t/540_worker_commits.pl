@@ -122,7 +122,8 @@ is(stop_and_resume_after('canceling the wait for synchronous'), 'shut down', '..
 ok(has_returned(), '... in which case the commit returns');
 $cluster->start($leader);
 
-stop_and_resume_after('terminating a background worker whose commit no quorum has confirmed');
+stop_and_resume_after('received immediate shutdown request');
 ok(!has_returned(), '... and ends the worker if they do not');
+unlike($cluster->log_since($leader, $offset), qr/abnormal database system shutdown/, '... without a failure of the server');
 
 done_testing();

@@ -32,6 +32,7 @@
 #include "storage/bufmgr.h"
 #include "storage/proc.h"
 #include "utils/guc.h"
+#include "utils/memutils.h"
 #include "utils/pgstat_internal.h"
 
 #include "compat.h"
@@ -50,6 +51,14 @@ typedef struct ShmemEntry
 	const char *name;
 	Size		size;
 } ShmemEntry;
+
+/* The private XactCallbackItem of xact.c. */
+typedef struct CallbackItem
+{
+	struct CallbackItem *next;
+	XactCallback callback;
+	void	   *arg;
+} CallbackItem;
 
 bool		pgq_layout_statistics_match = true;
 bool		pgq_layout_buffers_match = true;
@@ -191,6 +200,30 @@ pgq_layout_check_at_load(void)
 								sizeof(PgStat_StatDBEntry));
 	if (!pgq_layout_statistics_match)
 		report_mismatch("the cumulative statistics", "the transfer of statistics");
+}
+
+/*
+ * Register a transaction callback that runs after those of all other libraries, or raise FATAL.
+ * Called once, from _PG_init() in the postmaster.
+ *
+ * PostgreSQL can only prepend to its private list.  To find the list, we let it allocate an item in
+ * a chunk that we have just freed, and check what it has written there.
+ */
+void
+pgq_layout_register_last_xact_callback(XactCallback callback)
+{
+	static CallbackItem last;
+	CallbackItem *item = MemoryContextAllocZero(TopMemoryContext, sizeof(CallbackItem));
+
+	pfree(item);
+	RegisterXactCallback(callback, &last);
+	if (item->callback != callback || item->arg != &last)
+		report_mismatch("XactCallbackItem", NULL);
+	while (item->next != NULL)
+		item = item->next;
+	last.callback = callback;
+	item->next = &last;
+	UnregisterXactCallback(callback, &last);
 }
 
 /* Raise an ERROR unless the ShmemEntry exists and has the expected size. */

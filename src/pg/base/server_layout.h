@@ -7,6 +7,8 @@
 
 #include "postgres.h"
 
+#include "access/xact.h"
+
 /*
  * Declares a variable for a modified copy of one of PostgreSQL's function tables, whose size cannot
  * be checked.  If a minor release has appended a member, PostgreSQL reads past the end of "copy".
@@ -22,6 +24,7 @@ extern bool pgq_layout_buffers_match;
 
 extern void pgq_layout_check_at_load(void);
 extern void pgq_layout_check_shmem(void);
+extern void pgq_layout_register_last_xact_callback(XactCallback callback);
 extern bool pgq_layout_server_is_newer(int *server_version, int *build_version);
 extern void pgq_layout_unknown_function(void);
 

@@ -10,13 +10,14 @@
  *
  * Rules:
  *	R22			nothing may throw: an unknown outcome cuts the connection before a byte of the
- *				acknowledgement leaves
+ *				acknowledgement leaves; and the commit does not return, as other code would act on it
  *	R23, V9		cancel and terminate wait until the transaction is over
  *	L6			who gives up all the same has ended the lease first, for good
  *	(commit_gate_and_lease.c)
  */
 #include "postgres.h"
 
+#include <fcntl.h>
 #include <signal.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -24,7 +25,9 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "miscadmin.h"
+#include "postmaster/postmaster.h"
 #include "replication/logicalworker.h"
+#include "storage/fd.h"
 #include "storage/pmsignal.h"
 #include "storage/proc.h"
 #include "tcop/dest.h"
@@ -37,6 +40,7 @@
 #include "commit_gate_and_lease.h"
 #include "confirmed_wal.h"
 #include "ledger.h"
+#include "preflight/preflight.h"
 #include "site_lag_throttle.h"
 
 /* Port keeps its layout without the GSSAPI headers, which a build need not have. */
@@ -166,7 +170,7 @@ pgq_held_signals_terminate(void)
 #define FIRST_WATCH_MAX_US		UINT64CONST(1000000)
 #define TERMINATE_LIMIT_US		(10 * INT64CONST(1000000))	/* then the client goes */
 #define WAIT_MS_MAX				20	/* longest nap in our own wait */
-#define SHUTDOWN_LIMIT_US		(5 * INT64CONST(1000000))	/* then a worker gives up */
+#define SHUTDOWN_LIMIT_US		(5 * INT64CONST(1000000))	/* then the commit is given up */
 
 /* All zero between transactions. */
 typedef struct CommitWait
@@ -174,6 +178,7 @@ typedef struct CommitWait
 	uint64		fence_term;		/* in force before the commit record */
 	bool		shielded;		/* cancel and terminate are held back, the watch runs */
 	bool		client_gone;	/* its connection was cut */
+	bool		prepared;		/* PostgreSQL's wait must not end early; see die_with_postmaster() */
 	uint64		shutdown_seen;	/* boot clock when the exit of the quorum worker was seen */
 } CommitWait;
 
@@ -184,7 +189,10 @@ static TimeoutId watch_timeout = MAX_TIMEOUTS;
 static void hold_signals(void) pg_attribute_hot;
 static void watch_commit(void);
 static void let_client_go(const char *why);
-static bool worker_may_continue(XLogRecPtr lsn);
+static bool die_with_postmaster(bool enable);
+static bool shutdown_has_waited(void);
+static const char *why_outcome_is_unknown(void);
+static bool is_confirmed_after_term(XLogRecPtr lsn);
 static void cut_connection(const char *reason);
 
 void
@@ -194,6 +202,15 @@ pgq_commit_wait_begin(const char *prepared, bool shield)
 	prepared_gid[0] = '\0';
 	if (prepared != NULL)
 		strlcpy(prepared_gid, prepared, GIDSIZE);
+	if (prepared != NULL && shield)
+	{
+		if (!die_with_postmaster(true))
+			ereport(ERROR,
+					(errcode_for_file_access(),
+					 errmsg("could not watch the postmaster's pipe: %m"),
+					 errdetail("The transaction stays prepared.")));
+		commit_wait.prepared = true;
+	}
 	if (shield)
 		hold_signals();
 }
@@ -203,11 +220,40 @@ pgq_commit_wait_end(void)
 {
 	bool		shielded = commit_wait.shielded;
 
+	if (commit_wait.prepared)
+		(void) die_with_postmaster(false);
 	memset(&commit_wait, 0, sizeof(commit_wait));
 	if (!shielded)
 		return;
 	disable_timeout(watch_timeout, false);
 	pgq_held_signals_end();
+}
+
+/*
+ * Let the kernel kill this process when the postmaster dies, or end that.  Returns false, with
+ * errno set, on failure.
+ *
+ * PostgreSQL's wait ends when the postmaster's pipe closes.  COMMIT PREPARED would then return to
+ * the utility hooks of other libraries before any code of ours runs.  The pipe's own signal is
+ * queued before a read() can see the end, whereas that of PR_SET_PDEATHSIG comes later.  The
+ * inherited descriptor is shared by all processes, so we open our own.
+ */
+static bool
+die_with_postmaster(bool enable)
+{
+	static int	pipe_fd = -1;
+
+	if (pipe_fd < 0)
+	{
+		pipe_fd = BasicOpenFile(psprintf("/proc/self/fd/%d", postmaster_alive_fds[POSTMASTER_FD_WATCH]),
+								O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+		if (pipe_fd < 0)
+			return false;
+		ReserveExternalFD();
+		(void) fcntl(pipe_fd, F_SETOWN, MyProcPid);
+		(void) fcntl(pipe_fd, F_SETSIG, SIGKILL);
+	}
+	return fcntl(pipe_fd, F_SETFL, enable ? O_ASYNC : 0) == 0;
 }
 
 /*
@@ -256,7 +302,9 @@ watch_commit(void)
 	if (pgq_gate_revoke_lease_if_expired())
 	{
 		let_client_go("closed the client connection");
-		if (pgq_held_signals_terminate())
+		if (commit_wait.prepared && shutdown_has_waited())
+			_exit(2);
+		if (!commit_wait.prepared && pgq_held_signals_terminate())
 		{
 			InterruptPending = true;
 			ProcDiePending = true;
@@ -295,34 +343,25 @@ void
 pgq_commit_wait_for(XLogRecPtr lsn)
 {
 	long		nap_ms = 1;
+	const char *unknown = NULL;
 
 	if (commit_wait.shielded)
 		disable_timeout(watch_timeout, false);
 
 	while (!pgq_ledger_satisfied(lsn) || !pgq_site_lag_is_within_limit())
 	{
-		/* What the worker of a subscription confirms is held back in its connection (T16). */
-		if (MyBackendType == B_BG_WORKER && !IsLogicalWorker())
+		if (unknown == NULL && (unknown = why_outcome_is_unknown()) != NULL)
+			cut_connection(unknown);
+		if (pgq_gate_revoke_lease_if_expired())
 		{
-			if (worker_may_continue(lsn))
+			if (is_confirmed_after_term(lsn))
 				break;
-		}
-		else if (pgq_gate_revoke_lease_if_expired())
-		{
-			cut_connection(pgq_gate_refusal_reason());
-			break;
-		}
-		else if (pg_atomic_read_u64(&pgq_shared->fence_term) != commit_wait.fence_term)
-		{
-			cut_connection("A newer election term has begun.");
-			break;
-		}
 
-		/* nothing is gained by holding a terminate back longer */
-		else if (ProcDiePending || pgq_held_signals_terminate())
-		{
-			cut_connection("The session was terminated while it was waiting for the quorum.");
-			break;
+			/* proc_exit() would try to abort the transaction, and PANIC. */
+			if (!PostmasterIsAlive())
+				_exit(2);
+			if (shutdown_has_waited())
+				pgq_request_restart(PGQ_RESTART_IMMEDIATE, "no quorum has confirmed a commit");
 		}
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_POSTMASTER_DEATH, nap_ms,
 						 WAIT_EVENT_SYNC_REP);
@@ -334,29 +373,41 @@ pgq_commit_wait_for(XLogRecPtr lsn)
 	SetLatch(MyLatch);
 }
 
-/*
- * Return true if a quorum has a background worker's commit although the term has ended, as in a
- * shutdown.  The worker cannot be told that the outcome is unknown, and may never check for
- * interrupts.  Without a quorum it therefore waits until the server restarts, or exits here if the
- * server stops.  That counts as a crash, but proc_exit() would try to abort, and PANIC.
- */
+/* Return why the client must not wait any longer for its commit, or NULL. */
+static const char *
+why_outcome_is_unknown(void)
+{
+	/* Another extension's worker has no client, and may continue if the quorum answers late. */
+	if (MyBackendType == B_BG_WORKER && !IsLogicalWorker())
+		return NULL;
+	if (pgq_gate_revoke_lease_if_expired())
+		return pgq_gate_refusal_reason();
+	if (pg_atomic_read_u64(&pgq_shared->fence_term) != commit_wait.fence_term)
+		return "A newer election term has begun.";
+	if (ProcDiePending || pgq_held_signals_terminate())
+		return "The session was terminated while it was waiting for the quorum.";
+	return NULL;
+}
+
+/* Return true if no later leader can lack lsn, although the term has ended, as in a shutdown. */
 static bool
-worker_may_continue(XLogRecPtr lsn)
+is_confirmed_after_term(XLogRecPtr lsn)
 {
 	QuorumWalPos confirmed = pgq_confirmed_wal_position();
 
-	if (!pgq_gate_revoke_lease_if_expired())
-		return false;
-	if (!pgq_is_member() || (confirmed.tli == GetWALInsertionTimeLine() && confirmed.lsn >= lsn))
-		return true;
+	return !pgq_is_member() || (confirmed.tli == GetWALInsertionTimeLine() && confirmed.lsn >= lsn);
+}
+
+/*
+ * Return true if the quorum worker has been gone for SHUTDOWN_LIMIT_US.  The server is stopping
+ * then, and waits for this process.  May be called in signal context.
+ */
+static bool
+shutdown_has_waited(void)
+{
 	if (commit_wait.shutdown_seen == 0 || pgq_shared->worker_pid != 0)
 		commit_wait.shutdown_seen = pgq_now_boot();
-	if (PostmasterIsAlive() && pgq_now_boot() - commit_wait.shutdown_seen < SHUTDOWN_LIMIT_US)
-		return false;
-	ereport(LOG,
-			(errmsg("quorum: terminating a background worker whose commit no quorum has confirmed"),
-			 errdetail("The server is stopping. It will perform crash recovery at its next start.")));
-	_exit(2);
+	return pgq_now_boot() - commit_wait.shutdown_seen >= SHUTDOWN_LIMIT_US;
 }
 
 /*

@@ -24,8 +24,8 @@ extern void pgq_commit_wait_begin(const char *prepared, bool shield) pg_attribut
  * PostgreSQL's synchronous replication wait has ended before that was the case.
  *
  * Never raises an error.  If the lease expires, the term changes or the backend is terminated, the
- * outcome is unknown, and the client's connection is closed without a response.  A background
- * worker has no client, so it continues to wait, or exits.
+ * outcome is unknown, and the client's connection is closed without a response.  The wait itself
+ * continues: without the quorum, the process ends here when the server restarts or stops.
  */
 extern void pgq_commit_wait_for(XLogRecPtr lsn);
 
