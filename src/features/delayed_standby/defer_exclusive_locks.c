@@ -98,17 +98,13 @@ resolve_deferred_locks(TransactionId xid, bool acquire)
 static void
 resolve_locks_at_xact_end(XLogReaderState *record)
 {
-	TransactionId xid;
-	TransactionId *children;
-	int			child_count;
-	bool		committed;
+	PgqXactRecord xact;
 
-	if (pgq_delayed_parse_xact_end(record, &xid, &committed) == 0)
+	if (!pgq_wal_parse_xact_record(record, &xact) || xact.operation == XLOG_XACT_PREPARE)
 		return;
-	pgq_delayed_get_subxacts(record, committed, &child_count, &children);
-	for (int i = 0; i < child_count; i++)
-		resolve_deferred_locks(children[i], committed);
-	resolve_deferred_locks(xid, committed);
+	for (int i = 0; i < xact.nsubxacts; i++)
+		resolve_deferred_locks(xact.subxacts[i], xact.committed);
+	resolve_deferred_locks(xact.xid, xact.committed);
 }
 
 /*

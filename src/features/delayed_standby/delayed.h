@@ -148,9 +148,6 @@ extern XLogReaderState *pgq_delayed_reader_next(PgqWalReader *wal);
 extern TimestampTz pgq_delayed_parse_xact_end(XLogReaderState *record, TransactionId *xid,
 											  bool *committed);
 
-extern void pgq_delayed_get_subxacts(XLogReaderState *record, bool committed, int *count,
-									 TransactionId **subxacts);
-
 extern Oid	pgq_delayed_get_db_being_dropped(XLogReaderState *record);
 
 #endif							/* PGQ_DELAYED_H */

@@ -64,50 +64,13 @@ pgq_delayed_reader_next(PgqWalReader *wal)
 TimestampTz
 pgq_delayed_parse_xact_end(XLogReaderState *record, TransactionId *xid, bool *committed)
 {
-	uint8		info = XLogRecGetInfo(record) & XLOG_XACT_OPMASK;
-	xl_xact_parsed_commit commit;
-	xl_xact_parsed_abort abort;
+	PgqXactRecord xact;
 
-	if (XLogRecGetRmid(record) != RM_XACT_ID)
+	if (!pgq_wal_parse_xact_record(record, &xact) || xact.operation == XLOG_XACT_PREPARE)
 		return 0;
-	*committed = info == XLOG_XACT_COMMIT || info == XLOG_XACT_COMMIT_PREPARED;
-	if (*committed)
-	{
-		ParseCommitRecord(XLogRecGetInfo(record), (xl_xact_commit *) XLogRecGetData(record),
-						  &commit);
-		*xid = TransactionIdIsValid(commit.twophase_xid) ? commit.twophase_xid :
-			XLogRecGetXid(record);
-		return commit.xact_time;
-	}
-	if (info != XLOG_XACT_ABORT && info != XLOG_XACT_ABORT_PREPARED)
-		return 0;
-	ParseAbortRecord(XLogRecGetInfo(record), (xl_xact_abort *) XLogRecGetData(record), &abort);
-	*xid = TransactionIdIsValid(abort.twophase_xid) ? abort.twophase_xid : XLogRecGetXid(record);
-	return abort.xact_time;
-}
-
-/*
- * Return the subtransaction XIDs of a commit or abort record; "committed" specifies which kind it
- * is.  *subxacts points into the record.
- */
-void
-pgq_delayed_get_subxacts(XLogReaderState *record, bool committed, int *count,
-						 TransactionId **subxacts)
-{
-	xl_xact_parsed_commit commit;
-	xl_xact_parsed_abort abort;
-
-	if (committed)
-	{
-		ParseCommitRecord(XLogRecGetInfo(record), (xl_xact_commit *) XLogRecGetData(record),
-						  &commit);
-		*count = commit.nsubxacts;
-		*subxacts = commit.subxacts;
-		return;
-	}
-	ParseAbortRecord(XLogRecGetInfo(record), (xl_xact_abort *) XLogRecGetData(record), &abort);
-	*count = abort.nsubxacts;
-	*subxacts = abort.subxacts;
+	*xid = xact.xid;
+	*committed = xact.committed;
+	return xact.time;
 }
 
 /* ---- DROP DATABASE ---- */

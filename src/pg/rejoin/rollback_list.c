@@ -1,364 +1,204 @@
 /*
  * rollback_list.c
- *	  Makes the list of what a rewind took out, from what pg_waldump says of the WAL.
+ *	  List the transactions in the WAL that a rewind has discarded.
  *
- * Relations are told by number (tablespace/database/relation), as the WAL knows no names;
- * counts are those of heap records, so what an UPDATE or a COPY did is told by rows.  What
- * a subtransaction did is told with its parent, when the parent's record names it.
+ * The saved WAL is decoded on each call.  Rows are counted from heap records, and relations are
+ * identified by their file numbers.  The changes of a subtransaction are attributed to the
+ * transaction whose commit, abort or prepare record names it.
+ *
+ * Parts of the WAL can be missing or damaged, which may be why it was discarded.  Each such gap is
+ * reported, and reading continues after it.
  */
 #include "postgres.h"
 
-#include <fcntl.h>
-#include <unistd.h>
-
+#include "access/heapam_xlog.h"
+#include "access/xact.h"
 #include "access/xlog.h"
-#include "access/xlog_internal.h"
-#include "storage/fd.h"
+#include "miscadmin.h"
+#include "utils/hsearch.h"
 
-#include "base/files.h"
-#include "base/program.h"
 #include "rejoin.h"
-#include "wal/timeline.h"
+#include "wal/walread.h"
 
-#define LINES_MAX		100000	/* of a list: then it says that there is more */
-#define TALLIES_MAX		4096	/* (transaction, relation) pairs not yet told */
-#define UNFINISHED		"%s/list.tmp"
-
-/* What one transaction did to one relation. */
-typedef struct Tally
+/* A transaction or subtransaction whose end has not been read yet. */
+typedef struct OpenXact
 {
-	unsigned int xid;
-	unsigned int tablespace;
-	unsigned int database;
-	unsigned int relation;
-	unsigned int inserted;
-	unsigned int updated;
-	unsigned int deleted;
-} Tally;
+	TransactionId xid;			/* hash key */
+	XLogRecPtr	last_lsn;		/* of its last change */
+	List	   *counts;			/* its entries of Scan.counts */
+} OpenXact;
 
-typedef struct RollbackList
+typedef struct Scan
 {
-	FILE	   *file;
-	PgqRollback *rollback;
-	int			lines;
-	int			count;			/* of tallies */
-	bool		overflow;
-	char		error[256];
-	Tally		tallies[TALLIES_MAX];
-} RollbackList;
+	PgqWalReader wal;
+	HTAB	   *open_xacts;		/* of OpenXact */
+	HTAB	   *counts;			/* of PgqRowCounts */
+	XLogRecPtr	last_gap;		/* where the last unreadable part begins */
+	PgqDiscardedCallback report;
+	void	   *arg;
+} Scan;
 
-static void read_wal(const PgqRollback *rollback, const char *path, RollbackList *list);
-static void dump(const char *path, TimeLineID tli, XLogRecPtr begin, XLogRecPtr end,
-				 RollbackList *list);
-static XLogRecPtr first_kept(const char *path, TimeLineID tli, XLogRecPtr begin, XLogRecPtr end);
-static void note_record(const char *line, void *arg);
-static void count_rows(RollbackList *list, unsigned int xid, const char *description);
-static Tally *find_tally(RollbackList *list, const Tally *wanted);
-static void adopt_children(RollbackList *list, unsigned int xid, const char *description);
-static void adopt_child(RollbackList *list, unsigned int xid, unsigned int child);
-static void tell_transaction(RollbackList *list, unsigned int xid, const char *lsn,
-							 const char *fate);
-static void name_relation(PgqRollback *rollback, const Tally *tally);
-static void tell_rest(RollbackList *list);
-
-bool
-pgq_rollback_list_write(const char *path, PgqRollback *rollback)
+/* Add a change to the counts of its transaction and relation. */
+static void
+add_counts(Scan *scan, PgqRowCounts change)
 {
-	RollbackList list;
-	char		name[MAXPGPATH];
-	bool		written;
+	bool		found;
+	OpenXact   *xact = hash_search(scan->open_xacts, &change.xid, HASH_ENTER, &found);
+	PgqRowCounts *counts;
 
-	memset(&list, 0, sizeof(list));
-	list.rollback = rollback;
-	rollback->commits = 0;
-	rollback->relation_count = 0;
-	snprintf(name, sizeof(name), UNFINISHED, path);
-	list.file = fopen(name, "w");
-	if (list.file == NULL)
-		return pgq_file_complain("write file", name);
-	fprintf(list.file, "# transaction\tlsn\tfate\ttablespace/database/relation:inserted/updated/deleted ...\n");
-	read_wal(rollback, path, &list);
-	tell_rest(&list);
-	if (list.error[0] != '\0')
-		fprintf(list.file, "# %s\n", list.error);
-	if (list.overflow)
-		fprintf(list.file, "# there is more than this list tells: see pg_waldump\n");
-	written = fflush(list.file) == 0 && pg_fsync(fileno(list.file)) == 0;
-	return (fclose(list.file) == 0 && written) || pgq_file_complain("write file", name);
+	if (!found)
+		xact->counts = NIL;
+	xact->last_lsn = scan->wal.reader->ReadRecPtr;
+	counts = hash_search(scan->counts, &change, HASH_ENTER, &found);
+	if (!found)
+	{
+		*counts = change;
+		xact->counts = lappend(xact->counts, counts);
+		return;
+	}
+	counts->inserted += change.inserted;
+	counts->updated += change.updated;
+	counts->deleted += change.deleted;
 }
 
-bool
-pgq_rollback_list_place(const char *path)
+/* If the current record inserts, updates or deletes rows, count them. */
+static void
+count_rows(Scan *scan)
 {
-	char		unfinished[MAXPGPATH];
-	char		name[MAXPGPATH];
+	XLogReaderState *record = scan->wal.reader;
+	uint8		info = XLogRecGetInfo(record) & XLOG_HEAP_OPMASK;
+	bool		is_heap = XLogRecGetRmid(record) == RM_HEAP_ID;
+	PgqRowCounts change = {.xid = XLogRecGetXid(record)};
 
-	snprintf(unfinished, sizeof(unfinished), UNFINISHED, path);
-	snprintf(name, sizeof(name), "%s/list", path);
-	return durable_rename(unfinished, name, LOG) == 0;
+	if (XLogRecGetRmid(record) == RM_HEAP2_ID && info == XLOG_HEAP2_MULTI_INSERT)
+		change.inserted = ((xl_heap_multi_insert *) XLogRecGetData(record))->ntuples;
+	else if (is_heap && info == XLOG_HEAP_INSERT)
+		change.inserted = 1;
+	else if (is_heap && (info == XLOG_HEAP_UPDATE || info == XLOG_HEAP_HOT_UPDATE))
+		change.updated = 1;
+	else if (is_heap && info == XLOG_HEAP_DELETE)
+		change.deleted = 1;
+	else
+		return;
+	XLogRecGetBlockTag(record, 0, &change.relation, NULL, NULL);
+	add_counts(scan, change);
+}
+
+/* Forget an open transaction.  Returns a list of palloc'd copies of its counts. */
+static List *
+take_counts(Scan *scan, TransactionId xid)
+{
+	OpenXact   *xact = hash_search(scan->open_xacts, &xid, HASH_REMOVE, NULL);
+	List	   *list = xact != NULL ? xact->counts : NIL;
+	ListCell   *cell;
+
+	foreach(cell, list)
+	{
+		lfirst(cell) = memcpy(palloc(sizeof(PgqRowCounts)), lfirst(cell), sizeof(PgqRowCounts));
+		(void) hash_search(scan->counts, lfirst(cell), HASH_REMOVE, NULL);
+	}
+	return list;
+}
+
+/* If the current record ends or prepares a transaction, report that transaction. */
+static void
+report_xact_end(Scan *scan)
+{
+	static const char *const outcomes[XLOG_XACT_OPMASK + 1] = {
+		[XLOG_XACT_COMMIT] = "commit", [XLOG_XACT_COMMIT_PREPARED] = "commit prepared",
+		[XLOG_XACT_ABORT] = "rollback", [XLOG_XACT_ABORT_PREPARED] = "rollback prepared",
+		[XLOG_XACT_PREPARE] = "prepare"
+	};
+	PgqDiscardedXact xact = {.lsn = scan->wal.reader->ReadRecPtr};
+
+	if (!pgq_wal_parse_xact_record(scan->wal.reader, &xact.end))
+		return;
+	for (int i = 0; i < xact.end.nsubxacts; i++)
+	{
+		List	   *changes = take_counts(scan, xact.end.subxacts[i]);
+
+		for (int j = 0; j < list_length(changes); j++)
+		{
+			PgqRowCounts *change = list_nth(changes, j);
+
+			change->xid = xact.end.xid;
+			add_counts(scan, *change);
+		}
+		list_free_deep(changes);
+	}
+	xact.outcome = outcomes[xact.end.operation];
+	xact.counts = take_counts(scan, xact.end.xid);
+	scan->report(&xact, scan->arg);
+	list_free_deep(xact.counts);
+}
+
+/* Read all records from "lsn" on.  A record that the end of the WAL cuts off is no gap. */
+static void
+read_records(Scan *scan, XLogRecPtr lsn)
+{
+	XLogReaderState *reader = scan->wal.reader;
+	bool		in_gap = false;
+	char	   *error;
+
+	for (; lsn < scan->wal.limit; lsn += XLOG_BLCKSZ - lsn % XLOG_BLCKSZ)
+	{
+		bool		found = pgq_find_next_record(reader, lsn, &error) != InvalidXLogRecPtr;
+
+		CHECK_FOR_INTERRUPTS();
+		while (found && XLogReadRecord(reader, &error) != NULL)
+		{
+			CHECK_FOR_INTERRUPTS();
+			count_rows(scan);
+			report_xact_end(scan);
+			lsn = reader->EndRecPtr;
+			in_gap = false;
+		}
+		if (scan->wal.reached_limit)
+			break;
+		if (!in_gap)
+		{
+			scan->last_gap = lsn;
+			scan->report(&(PgqDiscardedXact) {.outcome = "unknown", .lsn = lsn}, scan->arg);
+		}
+		in_gap = true;
+	}
+}
+
+static HTAB *
+create_table(Size key_size, Size entry_size)
+{
+	HASHCTL		control = {.keysize = key_size, .entrysize = entry_size, .hcxt = CurrentMemoryContext};
+
+	return hash_create("pg_quorum rollback", 256, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
 
 /*
- * pg_waldump reads one timeline; what is gone may be on several, when leaders died fast.  The
- * history is the one kept beside the WAL: what is in pg_wal by now is the leader's.
+ * Decode the saved WAL of a rollback, and call "report" for each transaction and each gap in it.
+ * Raises an error if a file exists but cannot be read.
  */
-static void
-read_wal(const PgqRollback *rollback, const char *path, RollbackList *list)
+void
+pgq_rollback_scan(const PgqRollback *rollback, PgqDiscardedCallback report, void *arg)
 {
-	static PgqTimelines history;
+	Scan		scan = {.report = report, .arg = arg};
+	HASH_SEQ_STATUS rest;
+	OpenXact   *xact;
 
-	if (rollback->fork.tli == rollback->end.tli ||
-		!pgq_timeline_load_from(&history, path, rollback->end.tli))
+	scan.open_xacts = create_table(sizeof(TransactionId), sizeof(OpenXact));
+	scan.counts = create_table(offsetof(PgqRowCounts, inserted), sizeof(PgqRowCounts));
+	PG_TRY();
 	{
-		dump(path, rollback->end.tli, rollback->fork.lsn, rollback->end.lsn, list);
-		return;
+		pgq_wal_reader_open_saved(&scan.wal, psprintf(PGQ_ROLLBACK_DIR "/%s", rollback->id), rollback->end);
+		read_records(&scan, rollback->fork.lsn);
 	}
-	for (int i = 0; i < history.count; i++)
+	PG_FINALLY();
 	{
-		const PgqTimelinePart *part = &history.parts[i];
-		XLogRecPtr	begin = Max(part->begin, rollback->fork.lsn);
-		XLogRecPtr	end = part->end == InvalidXLogRecPtr ? rollback->end.lsn :
-			Min(part->end, rollback->end.lsn);
-
-		if (part->tli >= rollback->fork.tli && begin < end)
-			dump(path, part->tli, begin, end, list);
+		pgq_wal_reader_close(&scan.wal);
 	}
-}
+	PG_END_TRY();
 
-static void
-dump(const char *path, TimeLineID tli, XLogRecPtr begin, XLogRecPtr end, RollbackList *list)
-{
-	char		timeline[16];
-	char		from[32];
-	char		to[32];
-	const char *arguments[] = {"-p", path, "-t", timeline, "-s", from, "-e", to, NULL};
-	XLogRecPtr	kept = first_kept(path, tli, begin, end);
-
-	if (kept > begin)
-		strlcpy(list->error, "the beginning of this WAL had already been removed", sizeof(list->error));
-	if (kept >= end)
-		return;
-	snprintf(timeline, sizeof(timeline), "%u", tli);
-	snprintf(from, sizeof(from), "%X/%X", LSN_FORMAT_ARGS(kept));
-	snprintf(to, sizeof(to), "%X/%X", LSN_FORMAT_ARGS(end));
-	(void) pgq_program_run("pg_waldump", arguments, NULL, note_record, list);
-}
-
-/* pg_waldump waits five seconds for a segment that is not there, and a clone with it. */
-static XLogRecPtr
-first_kept(const char *path, TimeLineID tli, XLogRecPtr begin, XLogRecPtr end)
-{
-	for (XLogSegNo segment = begin / wal_segment_size; begin < end; segment++)
-	{
-		char		name[MAXFNAMELEN];
-		char		file[MAXPGPATH];
-
-		XLogFileName(name, tli, segment, wal_segment_size);
-		snprintf(file, sizeof(file), "%s/%s", path, name);
-		if (access(file, F_OK) == 0)
-			break;
-		begin = (segment + 1) * wal_segment_size;
-	}
-	return begin;
-}
-
-/* "rmgr: Heap  len (rec/tot): 59/59, tx: 735, lsn: 0/030001A8, prev 0/03000170, desc: ..." */
-static void
-note_record(const char *line, void *arg)
-{
-	RollbackList *list = arg;
-	unsigned int xid;
-	char		manager[32];
-	char		lsn[32];
-	const char *fields = strstr(line, ", tx:");
-	const char *description = strstr(line, ", desc: ");
-
-	if (fields == NULL || description == NULL ||
-		sscanf(line, "rmgr: %31s", manager) != 1 ||
-		sscanf(fields, ", tx: %u, lsn: %31[0-9A-F/]", &xid, lsn) != 2)
-	{
-		if (strncmp(line, "pg_waldump: ", 12) == 0)
-			strlcpy(list->error, line, sizeof(list->error));
-		return;
-	}
-	description += strlen(", desc: ");
-	if (strncmp(manager, "Heap", 4) == 0)
-		count_rows(list, xid, description);
-	else if (strcmp(manager, "Transaction") == 0 &&
-			 (strncmp(description, "COMMIT", 6) == 0 || strncmp(description, "ABORT", 5) == 0 ||
-			  strncmp(description, "PREPARE", 7) == 0))
-	{
-		char		fate[80];
-
-		/* up to the time; the names of what was dropped and the like follow */
-		strlcpy(fate, description, sizeof(fate));
-		fate[strcspn(fate, ";")] = '\0';
-
-		/* the name of a prepared transaction may hold a tab, which ends a field of the list */
-		for (char *c = fate; *c != '\0'; c++)
-			if (*c == '\t')
-				*c = ' ';
-		adopt_children(list, xid, description);
-		if (description[0] == 'C')
-			list->rollback->commits++;
-		tell_transaction(list, xid, lsn, fate);
-	}
-}
-
-static void
-count_rows(RollbackList *list, unsigned int xid, const char *description)
-{
-	const char *relation = strstr(description, "rel ");
-	unsigned int rows = 1;
-	Tally		wanted = {.xid = xid};
-	Tally	   *tally;
-
-	if (xid == 0 || relation == NULL ||
-		sscanf(relation, "rel %u/%u/%u", &wanted.tablespace, &wanted.database,
-			   &wanted.relation) != 3)
-		return;
-	if (strncmp(description, "INSERT", 6) != 0 && strncmp(description, "UPDATE", 6) != 0 &&
-		strncmp(description, "HOT_UPDATE", 10) != 0 && strncmp(description, "DELETE", 6) != 0 &&
-		strncmp(description, "MULTI_INSERT", 12) != 0)
-		return;
-	tally = find_tally(list, &wanted);
-	if (tally == NULL)
-		return;
-	if (description[0] == 'I')
-		tally->inserted++;
-	else if (description[0] == 'D')
-		tally->deleted++;
-	else if (description[0] == 'M')
-	{
-		/* "MULTI_INSERT 61 tuples" until 15, "MULTI_INSERT ntuples: 61" since 16 */
-		const char *number = description + strcspn(description, "0123456789");
-
-		(void) sscanf(number, "%u", &rows);
-		tally->inserted += rows;
-	}
-	else
-		tally->updated++;
-}
-
-/* The one of this transaction and relation, a new one if need be; NULL: no room. */
-static Tally *
-find_tally(RollbackList *list, const Tally *wanted)
-{
-	/* the newest ones are the likeliest */
-	for (int i = list->count - 1; i >= 0; i--)
-	{
-		Tally	   *tally = &list->tallies[i];
-
-		if (tally->xid == wanted->xid && tally->relation == wanted->relation &&
-			tally->database == wanted->database)
-			return tally;
-	}
-	if (list->count == TALLIES_MAX)
-	{
-		list->overflow = true;
-		return NULL;
-	}
-	list->tallies[list->count] = *wanted;
-	return &list->tallies[list->count++];
-}
-
-/* "...; subxacts: 736 737; ...": what they did is what the parent did. */
-static void
-adopt_children(RollbackList *list, unsigned int xid, const char *description)
-{
-	const char *text = strstr(description, "; subxacts:");
-	unsigned int child;
-	int			length;
-
-	if (text == NULL)
-		return;
-	text += strlen("; subxacts:");
-	while (sscanf(text, " %u%n", &child, &length) == 1)
-	{
-		adopt_child(list, xid, child);
-		text += length;
-	}
-}
-
-static void
-adopt_child(RollbackList *list, unsigned int xid, unsigned int child)
-{
-	int			kept = 0;
-
-	for (int i = 0; i < list->count; i++)
-	{
-		Tally		tally = list->tallies[i];
-		int			same = kept;
-
-		if (tally.xid == child)
-			tally.xid = xid;
-		for (int j = 0; tally.xid == xid && same == kept && j < kept; j++)
-		{
-			if (list->tallies[j].xid == xid && list->tallies[j].relation == tally.relation &&
-				list->tallies[j].database == tally.database)
-				same = j;
-		}
-		if (same < kept)
-		{
-			list->tallies[same].inserted += tally.inserted;
-			list->tallies[same].updated += tally.updated;
-			list->tallies[same].deleted += tally.deleted;
-		}
-		else
-			list->tallies[kept++] = tally;
-	}
-	list->count = kept;
-}
-
-static void
-tell_transaction(RollbackList *list, unsigned int xid, const char *lsn, const char *fate)
-{
-	int			kept = 0;
-
-	if (list->lines >= LINES_MAX)
-	{
-		list->overflow = true;
-		return;
-	}
-	list->lines++;
-	fprintf(list->file, "%u\t%s\t%s\t", xid, lsn, fate);
-	for (int i = 0; i < list->count; i++)
-	{
-		const Tally *tally = &list->tallies[i];
-
-		if (tally->xid == xid)
-		{
-			fprintf(list->file, " %u/%u/%u:%u/%u/%u", tally->tablespace, tally->database,
-					tally->relation, tally->inserted, tally->updated, tally->deleted);
-			name_relation(list->rollback, tally);
-		}
-		else
-			list->tallies[kept++] = *tally;
-	}
-	list->count = kept;
-	fputc('\n', list->file);
-}
-
-static void
-name_relation(PgqRollback *rollback, const Tally *tally)
-{
-	char		name[PGQ_ROLLBACK_RELATION_SIZE];
-
-	snprintf(name, sizeof(name), "%u/%u/%u", tally->tablespace, tally->database,
-			 tally->relation);
-	for (int i = 0; i < rollback->relation_count; i++)
-	{
-		if (strcmp(rollback->relations[i], name) == 0)
-			return;
-	}
-	if (rollback->relation_count < PGQ_ROLLBACK_RELATIONS)
-		strlcpy(rollback->relations[rollback->relation_count++], name, PGQ_ROLLBACK_RELATION_SIZE);
-}
-
-/* Under way when the log ended. */
-static void
-tell_rest(RollbackList *list)
-{
-	while (list->count > 0 && list->lines < LINES_MAX)
-		tell_transaction(list, list->tallies[0].xid, "-", "no end of its own");
+	/* A gap after its last change may contain the commit of a transaction. */
+	hash_seq_init(&rest, scan.open_xacts);
+	while ((xact = hash_seq_search(&rest)) != NULL)
+		report(&(PgqDiscardedXact) {.outcome = xact->last_lsn < scan.last_gap ? "unknown" : "unfinished",
+			   .end.xid = xact->xid, .counts = xact->counts}, arg);
 }

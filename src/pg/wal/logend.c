@@ -87,7 +87,7 @@ pgq_logend_find_incomplete(TimeLineID tli, XLogRecPtr from, XLogRecPtr end)
 
 	if (pgq_timeline_load(&history, tli))
 	{
-		Tail		tail = {{&history, history.count - 1, -1, 0}, end, false, false};
+		Tail		tail = {{&history, history.count - 1, -1, 0, NULL}, end, false, false};
 
 		found = find_incomplete_record(&tail, from);
 		pgq_walread_close(&tail.pages);

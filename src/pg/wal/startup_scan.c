@@ -190,7 +190,7 @@ pgq_startup_scan(PgqScanResult *result)
 {
 	static PgqTimelines history;
 	QuorumWalPos *end = &result->end;
-	Scan		scan = {.pages = {&history, 0, -1, 0}};
+	Scan		scan = {.pages = {&history, 0, -1, 0, NULL}};
 	ControlFileData control;
 	XLogReaderState *reader;
 	const char *doubt;
