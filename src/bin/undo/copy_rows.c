@@ -104,8 +104,6 @@ copy_from_all_sources(const TableCopy *copy)
 	char	   *rows = NULL;
 	PGresult   *result;
 
-	if (copy->columns == NULL)	/* all columns are generated and have been left out */
-		return pg_strdup("0");
 	if (!begin_copy(copy->to, psprintf("COPY %s (%s) FROM STDIN", copy->target, copy->columns),
 					PGRES_COPY_IN) ||
 		(copy->sources == NULL && !copy_from_source(copy, copy->query)))

@@ -63,7 +63,7 @@ typedef struct TableCopy
 								 * published table; NULL = none */
 } TableCopy;
 
-extern bool undo_find_columns_and_tables_to_copy(TableCopy *copy, const char *oid, bool recurse);
+extern bool undo_find_columns_and_tables_to_copy(TableCopy *copy, const char *oid);
 
 extern bool undo_copy_rows(TableCopy *copy);
 
