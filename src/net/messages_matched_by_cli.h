@@ -18,11 +18,6 @@
 /* Ends the leader's finding about a damaged standby, which that standby reports in more detail. */
 #define PGQ_REPORTS_DAMAGE	" reports that it is damaged"
 
-/* "pg_quorum init" prints this warning of quorum.bootstrap() before it asks for confirmation. */
-#define PGQ_SYNC_REPLICATION_ENDS	"synchronous replication ends until a standby has joined the cluster"
-#define PGQ_SYNC_REPLICATION_ENDS_DETAIL \
-	"pg_quorum replaces synchronous_standby_names. Until then, commits wait for no standby, and are lost with this server."
-
 /* Replaces the advice to run "pg_quorum settings" with these arguments, if that could not help. */
 #define PGQ_COMMAND_LINE_HINT \
 	"The server's command line overrides the configuration files. Set %s there on each member, then stop and start the servers, the leader last."

@@ -209,17 +209,10 @@ for my $layout (qw(packaged plain))
 
 	# ---- init ----
 
-	my $log_size = -s "$base/n1.log";
-	my @init = ('init', '-D', directory(1), '--name=n1', "--address=127.0.0.1:$port{1}[1]", '--allow=127.0.0.1/32');
-	like(
-		(command_output(@init))[1],
-		qr/synchronous replication ends until a standby has joined.*cannot ask/s,
-		"$layout: init announces the end of synchronous replication before it asks");
-	command_or_bail(@init, "--token-file=$token", '--yes', '--restart');
-	like(
-		slurp_file("$base/n1.log", $log_size),
-		qr/WARNING: +quorum: synchronous replication ends/,
-		'... and so does quorum.bootstrap(), in the same server log as before');
+	command_or_bail('init', '-D', directory(1), '--name=n1', "--address=127.0.0.1:$port{1}[1]",
+		'--allow=127.0.0.1/32', "--token-file=$token", '--yes', '--restart');
+	is(ask(1, 'SHOW synchronous_standby_names'), 'old_standby', "$layout: init keeps the synchronous standbys");
+	is(ask(1, 'CREATE TABLE local_commit (); SELECT 1'), 1, '... and a local commit does not wait for them');
 	command_or_bail('hba', 'add', '-D', directory(1), 'host shop app 10.0.0.0/24 scram-sha-256');
 
 	# ---- join ----

@@ -48,6 +48,19 @@ pgq_sync_names_format(const QuorumSyncRule *rule, char *names)
 	snprintf(names + used, PGQ_SYNC_NAMES_SIZE - used, ")");
 }
 
+/* Return true if synchronous_standby_names is set, but not by pgq_sync_names_format(). */
+bool
+pgq_sync_names_are_foreign(void)
+{
+	const char *names = SyncRepStandbyNames;
+	const char *list;
+
+	if (names == NULL || names[0] == '\0')
+		return false;
+	list = strstr(names, " (" PGQ_SLOT_PREFIX);
+	return list == NULL || !isdigit((unsigned char) list[strlen(" (" PGQ_SLOT_PREFIX)]);
+}
+
 /*
  * If the quorum worker has changed which standbys must acknowledge a commit, set
  * synchronous_standby_names in this walsender and release the commits that are now satisfied.
