@@ -246,25 +246,27 @@ check_server(PGconn *conn)
 }
 
 /*
- * PostgreSQL cannot keep the tables of the extension out of a publication FOR ALL TABLES.  That of
- * "pg_quorum upgrade" includes them on purpose.
+ * Log an error and return false if creating the extension would add its tables to a publication.
+ * PostgreSQL cannot keep them out of a publication FOR ALL TABLES.
  */
-static void
-warn_about_publications(PGconn *conn)
+static bool
+check_publications(PGconn *conn)
 {
 	PGresult   *result = query_checked(conn, "SELECT pubname FROM pg_catalog.pg_publication WHERE puballtables"
-									   " AND NOT pg_catalog.starts_with(pubname, 'quorum_upgrade') ORDER BY 1",
-									   0, NULL, 10000);
+									   " AND NOT EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname = 'pg_quorum')"
+									   " ORDER BY 1", 0, NULL, 10000);
+	bool		fit = result != NULL && PQntuples(result) == 0;
 
-	for (int i = 0; result != NULL && i < PQntuples(result); i++)
+	if (result != NULL && !fit)
 	{
-		pg_log_warning("publication \"%s\" will include the tables of pg_quorum", PQgetvalue(result, i, 0));
-		pg_log_warning_detail("It is defined FOR ALL TABLES. A subscriber that lacks the tables of the schema "
-							  "quorum stops at the next change of a cluster-wide setting or an application lock.");
-		pg_log_warning_hint("Drop the publication and create it again FOR TABLES IN SCHEMA, in one transaction, "
-							"or name another database than \"%s\" with -d.", PQdb(conn));
+		pg_log_error("publication \"%s\" would include the tables of pg_quorum", PQgetvalue(result, 0, 0));
+		pg_log_error_detail("It is defined FOR ALL TABLES. A subscriber that lacks the tables of the schema "
+							"quorum stops at the next change of a cluster-wide setting or an application lock.");
+		pg_log_error_hint("Drop the publication and create it again FOR TABLES IN SCHEMA, in one transaction, "
+						  "or name another database than \"%s\" with -d.", PQdb(conn));
 	}
 	PQclear(result);
+	return fit;
 }
 
 static bool
@@ -295,15 +297,24 @@ is_member_already(const Setup *setup)
 	return exists_in_directory(setup->server.directory, "pg_quorum/state");
 }
 
-/* Return false after logging an error if a new cluster would adopt a secret that can be guessed. */
+/*
+ * Return false after logging an error if a new cluster would adopt a secret that can be guessed, or
+ * one that rules out encryption without the user having asked for that.
+ */
 static bool
 check_given_secret(const Setup *setup)
 {
 	const char *path = resolve_in_directory(setup->server.directory, setup->secret_file);
+	bool		is_guessable = declared_secret_warn_if_guessable(path);
 
-	return !declared_secret_warn_if_guessable(path) || is_member_already(setup) ||
-		refuse("cannot create a cluster with the secret in \"%s\"",
-			   "Remove the file, so that a random secret is generated.", path);
+	if (is_member_already(setup))
+		return true;
+	if (is_guessable)
+		return refuse("cannot create a cluster with the secret in \"%s\"",
+					  "Remove the file, so that a random secret is generated.", path);
+	return setup->encrypted || setup->no_encrypt ||
+		refuse("cannot create an encrypted cluster, because \"%s\" has the format of release 1.3",
+			   "Remove the file, so that a new secret is generated, or use --no-encrypt.", path);
 }
 
 static bool
@@ -386,8 +397,7 @@ init_running(Setup *setup, const CommonOptions *common)
 		return EXIT_DEGRADED;
 	secrets = setup->server.directory != NULL &&
 		access(resolve_in_directory(setup->server.directory, setup->secret_file), F_OK) != 0;
-	warn_about_publications(conn);
-	if (!confirm(setup, &changes, secrets))
+	if (!check_publications(conn) || !confirm(setup, &changes, secrets))
 		return EXIT_DEGRADED;
 	if (setup->server.directory != NULL)
 		setup_secrets(setup);
@@ -412,13 +422,6 @@ init_running(Setup *setup, const CommonOptions *common)
 	settings_warn_about_unknown(setup->given != NULL ? setup->given : &setup->extra, conn);
 	if (!setup_finish(setup, conn))
 		return EXIT_DEGRADED;
-	if (!setup->encrypted && !setup->no_encrypt && setup->server.directory != NULL)
-	{
-		pg_log_warning("the cluster is not encrypted, because its secret has the format of release 1.3");
-		pg_log_warning_detail("Encryption here means TLS for the traffic between members, not encryption "
-							  "of stored data.");
-		pg_log_warning_hint("Run \"%s encrypt\".", progname);
-	}
 	if (setup->host == NULL || strncmp(setup->host, "127.", 4) != 0)
 		warn_of_hba(conn);
 	if (setup->server.directory != NULL)
