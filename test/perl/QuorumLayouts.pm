@@ -202,7 +202,10 @@ sub _test_warnings
 	my (undef, undef, $warnings) = run_it(_on(3), qw(pg_quorum join --address=10.66.0.33 --set=ssl_ca_file=absent -D),
 		"$data.other", '--name=other', "\@$base/token");
 	like($warnings, qr/but this member will use a file in its data directory/, 'join reports an unknown location');
-	return like($warnings, qr/this member will listen on all addresses, unlike the leader/, '... and address');
+	return like(
+		$warnings,
+		qr/error: the leader's listen_addresses has no known equivalent/,
+		'... and refuses to guess the addresses');
 }
 
 sub _join_hosts
@@ -219,7 +222,7 @@ sub _join_hosts
 	# Like a host's own name on Debian, this one resolves to a loopback address.
 	like(
 		_join(2, '--set=ssl_ca_file=absent', '--address=LOCALHOST'),
-		qr/will listen on all addresses/,
+		qr/\A(?!.*copying).*listen_addresses has no known equivalent.*exit 1\z/s,
 		'a name that other hosts cannot reach is no address to listen on');
 	my $standby = _text(4, 'postgresql.conf');
 	_append(3, 'postgresql.conf', "work_mem = 11MB\n") if $etc ne $data;

@@ -460,6 +460,44 @@ check_values(const Settings *settings)
 					 "This host has too little memory.");
 }
 
+/* Return true if the new member's postgresql.conf does not come from the leader. */
+static bool
+has_own_config_file(const Clone *clone)
+{
+	return clone_is_existing_standby(clone) ||
+		!path_is_prefix_of_path(clone->server.directory, server_config_file(&clone->server));
+}
+
+/*
+ * Return true if the new member needs no listen_addresses from the leader.  The host's own list
+ * stays, unless it excludes other hosts or is a copy of the leader's.
+ */
+static bool
+keeps_listen_addresses(const Clone *clone, const HostConfig *host)
+{
+	const char *listen = settings_get(&host->effective, "listen_addresses");
+
+	if (settings_get(&clone->extra, "listen_addresses") != NULL ||
+		is_same_value(listen, clone->listen_addresses))
+		return true;
+	return has_own_config_file(clone) &&
+		listen_addresses_override_for_host(clone->host, listen != NULL ? listen : "localhost") == NULL &&
+		(clone->listen_addresses == NULL || is_loopback_host(clone->host) ||
+		 !is_same_value(listen, settings_get(&leader.effective, "listen_addresses")));
+}
+
+/*
+ * Log an error and return false if we cannot tell on which addresses the new member is to listen.
+ * Listening on all of them could expose the data to a network that cannot reach the leader.
+ */
+static bool
+check_listen_addresses(const Clone *clone, const HostConfig *host)
+{
+	return clone->listen_addresses != NULL || keeps_listen_addresses(clone, host) ||
+		refuse("the leader's listen_addresses has no known equivalent on this host",
+			   "Specify the addresses of this host with --set=listen_addresses=LIST.");
+}
+
 /*
  * Store in *inherited the leader's values that will take effect on the new member.  Returns false
  * after logging an error if the server could not start with them on this host.
@@ -484,7 +522,7 @@ leader_config_check(const Clone *clone, PGconn *conn, Settings *inherited)
 	}
 	return server_is_running(clone->server.directory) ||
 		(check_paths(clone, inherited, is_true(sql_get_value(conn, "SELECT current_setting('ssl')::bool"))) &&
-		 check_values(inherited));
+		 check_values(inherited) && check_listen_addresses(clone, host));
 }
 
 /* ---- writing ---- */
@@ -638,11 +676,9 @@ bool
 leader_config_write_settings(const Clone *clone, Settings *settings)
 {
 	bool		is_standby = clone_is_existing_standby(clone);
-	bool		is_own = is_standby ||
-		!path_is_prefix_of_path(clone->server.directory, server_config_file(&clone->server));
+	bool		is_own = has_own_config_file(clone);
 	bool		changed = !is_standby && write_inherited_file(clone);
 	const HostConfig *host;
-	const char *listen;
 
 	clean_auto_file(clone);
 	host = read_host_config(clone, true, true);
@@ -657,21 +693,9 @@ leader_config_write_settings(const Clone *clone, Settings *settings)
 		settings_get(&host->effective, "hot_standby") != NULL)
 		settings_add(settings, "hot_standby", "on");
 
-	/* The host's own list stays, unless it excludes other hosts or is a copy of the leader's. */
-	listen = settings_get(&host->effective, "listen_addresses");
-	if (settings_get(&clone->extra, "listen_addresses") != NULL || is_same_value(listen, clone->listen_addresses) ||
-		(is_own &&
-		 listen_addresses_override_for_host(clone->host, listen != NULL ? listen : "localhost") == NULL &&
-		 (clone->listen_addresses == NULL || is_loopback_host(clone->host) ||
-		  !is_same_value(listen, settings_get(&leader.effective, "listen_addresses")))))
-		return changed;
-	settings_add(settings, "listen_addresses", clone->listen_addresses != NULL ? clone->listen_addresses : "*");
-	if (clone->listen_addresses == NULL)
-	{
-		pg_log_warning("this member will listen on all addresses, unlike the leader");
-		pg_log_warning_detail("An entry of the leader's listen_addresses has no known equivalent on this host.");
-		pg_log_warning_hint("Set listen_addresses with ALTER SYSTEM, and restart the server.");
-	}
+	if (!keeps_listen_addresses(clone, host))
+		settings_add(settings, "listen_addresses",
+					 clone->listen_addresses != NULL ? clone->listen_addresses : clone->host);
 	return changed;
 }
 
