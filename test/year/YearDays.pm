@@ -214,6 +214,7 @@ sub features
 	my ($unknown) = grep { !$of_features{$_} } sort keys %with;
 	die "there is no \"$unknown\" to live a year with\n" if defined $unknown;
 	$with{tenant} = 1 if $with{unattended};
+	$with{encrypted} = 1 if $with{released} && $with{witness};    # otherwise the secret could not be rotated
 	return grep { $with{$_} } (map { @$_ } @choices), 'unattended';
 }
 

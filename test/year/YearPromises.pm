@@ -106,13 +106,11 @@ my %done = (
 		return map { $members{s/^n//r} ? "$_ is still a member" : () } @{ $command->{words} };
 	},);
 
-# Return the credential that a rotation must change: the secret, or only the password in an unencrypted cluster with a
-# witness.
+# Return the cluster secret, which a rotation must change.
 sub secrets
 {
 	my ($number) = @_;
-	return file("n$number/pgsql_tmp.quorum/secret")
-	  || file("n$number/pg_quorum." . (file('w.pid') eq '' ? 'secret' : 'pgpass'));
+	return file("n$number/pgsql_tmp.quorum/secret") || file("n$number/pg_quorum.secret");
 }
 sub started { my ($number) = @_; return ask($number, 'SELECT pg_postmaster_start_time()') // 'no answer' }
 

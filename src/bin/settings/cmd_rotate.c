@@ -323,26 +323,26 @@ cluster_is_encrypted(const Survey *survey)
 										   survey->spec->timeout_ms));
 }
 
-/* If the cluster has a witness but no encryption, warn that only the password will change. */
-static void
-warn_about_witnesses(const Survey *survey)
+/*
+ * Log an error and return false if the cluster has a witness but no encryption.  A rotation would
+ * then change only the password, and a leaked secret would stay valid.
+ */
+static bool
+check_witnesses_can_rotate(const Survey *survey)
 {
-	if (cluster_is_encrypted(survey))
-		return;
 	for (int i = 0; i < survey->count; i++)
 	{
-		if (strcmp(survey->members[i].kind, "witness") == 0)
-		{
-			pg_log_warning("only the replication password changes, not the cluster secret, because witness \"%s\" "
-						   "cannot receive a new secret",
-						   survey->members[i].name);
-			pg_log_warning_detail("In a cluster without encryption, a new cluster secret is sent through the WAL, "
-								  "which a witness does not receive. The witness reads the secret from its own "
-								  "file.");
-			pg_log_warning_hint("To change the cluster secret too, see \"Rotate in a cluster without "
-								"encryption\" in docs/security.md.");
-		}
+		if (strcmp(survey->members[i].kind, "witness") != 0 || cluster_is_encrypted(survey))
+			continue;
+		pg_log_error("cannot change the cluster secret, because witness \"%s\" cannot receive a new one",
+					 survey->members[i].name);
+		pg_log_error_detail("In a cluster without encryption, a new cluster secret is sent through the WAL, "
+							"which a witness does not receive.");
+		pg_log_error_hint("Run \"%s\", which also replaces the secret and the password. Alternatively, remove the "
+						  "witness, run this command again, and add a new witness.", command_line_for_hint("encrypt"));
+		return false;
 	}
+	return true;
 }
 
 /*
@@ -409,7 +409,8 @@ run_rotation(const CommonOptions *common, const char *secret, int seconds, bool 
 		return code;
 	if (resumed)
 		puts("Completed the rotation of the secret and password that an earlier command had started.");
-	warn_about_witnesses(survey);
+	if (!check_witnesses_can_rotate(survey))
+		return EXIT_DEGRADED;
 	if (!yes && !ask_yes("Give every member a new secret and password?"))
 		return resumed ? EXIT_FINE : EXIT_DEGRADED;
 	if (!rotation_wait_for_previous(&rotating, &survey, seconds))
