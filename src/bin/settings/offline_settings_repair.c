@@ -12,6 +12,7 @@
 
 #include "bin/base/file_io.h"
 #include "bin/host/local_server_control.h"
+#include "fe_utils/simple_list.h"
 #include "net/messages_matched_by_cli.h"
 
 /*
@@ -110,13 +111,15 @@ print_removed_rules(char *line)
 
 /*
  * Remove the block of cluster-wide rules from the pg_hba.conf at "path".  Returns the number of
- * lines removed, not counting comments and empty lines.
+ * lines removed, not counting comments and empty lines.  If the block has no end, we cannot tell
+ * its rules from the operator's own, so we change nothing, log an error and return -1.
  */
 static int
 remove_cluster_hba_rules(const char *path)
 {
 	char	   *rest = path != NULL ? file_read_text_if_exists(path) : NULL;
 	PQExpBuffer text = createPQExpBuffer();
+	SimpleStringList removed = {0};
 	bool		inside = false;
 	int			count = 0;
 	char	   *line;
@@ -127,20 +130,17 @@ remove_cluster_hba_rules(const char *path)
 		if (!inside)
 			appendPQExpBuffer(text, "%s%s", line, rest != NULL ? "\n" : "");
 		else if (line[0] != '#' && line[0] != '\0')
-		{
-			count++;
-			print_removed_rules(line);
-		}
+			simple_string_list_append(&removed, line);
 		inside &= !is_marker_line(line, PGQ_HBA_END);
 	}
 	if (inside)
 	{
-		pg_log_warning("\"%s\" lacks the line \"%s\", so all lines after the cluster-wide rules "
-					   "were removed too", path,
-					   PGQ_HBA_END);
-		pg_log_warning_hint("That line marks the end of the cluster-wide rules. If the file had rules of your "
-							"own after the cluster-wide rules, add them again.");
+		pg_log_error("cannot remove the cluster-wide rules, because \"%s\" lacks the line \"%s\"", path, PGQ_HBA_END);
+		pg_log_error_hint("Add that line after the cluster-wide rules, and run the command again.");
+		return -1;
 	}
+	for (SimpleStringListCell *cell = removed.head; cell != NULL; cell = cell->next, count++)
+		print_removed_rules(cell->val);
 	if (count > 0)
 		file_write_durably_or_exit(path, text->data);
 	destroyPQExpBuffer(text);
@@ -162,8 +162,10 @@ remove_cluster_wide_config_from_datadir(const char *directory)
 	continue_as_owner("settings", directory, NULL);
 	find_config_directory(&server);
 	rules = server_setting(&server, "hba_file");
-	count = remove_cluster_settings(directory) +
-		remove_cluster_hba_rules(rules != NULL ? rules : psprintf("%s/pg_hba.conf", directory));
+	count = remove_cluster_hba_rules(rules != NULL ? rules : psprintf("%s/pg_hba.conf", directory));
+	if (count < 0)
+		return EXIT_DEGRADED;
+	count += remove_cluster_settings(directory);
 	if (count == 0)
 		puts("this server has no cluster-wide settings or access rules in its files");
 	else if (server_reload(directory))
