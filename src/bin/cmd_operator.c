@@ -262,9 +262,7 @@ force(const AdminOptions *admin, const Survey *survey)
 {
 	const Member *chosen = survey_find_member(survey, admin->argument);
 	PGconn	   *session;
-	const char *values[] = {admin->argument};
 	char	   *answer;
-	bool		lost;
 
 	if (chosen == NULL || chosen->endpoint == NULL)
 		return refuse_exit(chosen == NULL ? "there is no member \"%s\"" : "member \"%s\" does not respond",
@@ -286,9 +284,9 @@ force(const AdminOptions *admin, const Survey *survey)
 	answer = ask_text("To continue, type the name of the member: ", true);
 	if (answer == NULL || strcmp(answer, chosen->name) != 0)
 		return refuse_exit("not confirmed, nothing was changed", NULL);
-	if (admin_call_function(session, "SELECT quorum.force($1)", 1, values, 70000, &lost) == NULL)
+	if (!best_copy_make_leader(session, chosen, "force", admin->argument))
 		return EXIT_DEGRADED;
-	printf("%s is now the leader and accepts writes; the other members do not vote until they have caught up\n", chosen->name);
+	printf("; the other members do not vote until they have caught up\n");
 	if (strcmp(chosen->kind, "learner") == 0)
 		printf("%s stays a voter; to change that, switch over and run \"%s\"\n", chosen->name,
 			   command_line_for_hint(psprintf("set %s --kind=learner", chosen->name)));

@@ -88,6 +88,8 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 	[HTTP_PROBLEM_DAMAGE] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_DAMAGE_TEXT,
 		.advice = "If a file is missing, restore it. Otherwise, once another member leads, " CLONE_ADVICE,
 		.command = "pg_quorum " PGQ_RECLONE_COMMAND, .on_member = true},
+	[HTTP_PROBLEM_PAGES_AHEAD] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_PAGES_AHEAD_TEXT,
+		.advice = "Start an undamaged voter, which then takes over. If there is none, see \"Voters have lost WAL\" in the manual."},
 	[HTTP_PROBLEM_KEPT_COMMITS] = {HTTP_FAILURE, .text = "{member} {detail}",
 		.reason = PGQ_KEPT_COMMITS_TEXT,
 		.advice = "Another member has lost them. To keep them instead of the leader's later commits, stop the other servers, and run \"pg_quorum force\" for this member. "

@@ -11,6 +11,9 @@
 /* Subcommand that replaces the data of a damaged member with a copy of a sound one. */
 #define PGQ_RECLONE_COMMAND	"rejoin --clone"
 
+/* Status reason of a leader whose pages may be ahead of its WAL. */
+#define PGQ_PAGES_AHEAD_TEXT	"it accepts no clients, because its tables may have changes that its WAL lacks"
+
 /*
  * Start of the status reason of a standby whose replay has stalled.  The duration in seconds
  * follows.

@@ -329,7 +329,7 @@ my @situations = (
 				output_of(1, \"n1\n", 'force', 'n1'),
 				qr/warning: n1 .* damaged .* only on n2.*now the leader/s,
 				'force warns');
-			await_problem(1, qr/\A degraded.* ! n1: files are missing or damaged/s);
+			await_problem(1, qr/\A down.* ! n1: it accepts no clients/s);
 			like(
 				output_of_join(),
 				qr/error: the leader "n1" has lost WAL, so a copy of its data may be corrupt/,

@@ -6,6 +6,7 @@
  * member only if we know that it is undamaged, and that no running member has WAL which it lacks.
  * Otherwise the operator gets the members' positions, and the cost of each choice.
  */
+#include "admin_function_call.h"
 #include "best_copy.h"
 
 static uint64
@@ -134,6 +135,9 @@ describe_choice(const Survey *survey, const Member *member)
 	appendPQExpBuffer(text, "has WAL up to %s on timeline %s", member->lsn, member->timeline);
 	if (damage == NULL)
 		appendPQExpBufferStr(text, "; whether it is damaged could not be checked with this role");
+	else if (strstr(damage, "pages_ahead") != NULL)
+		appendPQExpBuffer(text, "; it is damaged (%s), so it can only pass its WAL on to an undamaged voter, "
+						  "unless all other copies are given up", damage);
 	else if (damage[0] != '\0')
 		appendPQExpBuffer(text, "; it is damaged (%s), so as the leader it may return wrong results", damage);
 	if (ahead != NULL)
@@ -156,6 +160,25 @@ best_copy_warn_unless_chosen(const Survey *survey, const Member *chosen)
 		return;
 	pg_log_warning("%s %s", chosen->name, describe_choice(survey, chosen));
 	pg_log_warning_hint("\"%s\" compares the members.", command_line_for_hint("status"));
+}
+
+/*
+ * Call the SQL function "force" or "takeover" on the chosen member, and print the result without
+ * ending the line.  Returns false after an error.
+ */
+bool
+best_copy_make_leader(PGconn *session, const Member *chosen, const char *function,
+					  const char *confirmation)
+{
+	const char *sql = psprintf("SELECT quorum.%s($1), quorum.is_leader() AS serves", function);
+	bool		lost;
+	PGresult   *result = admin_call_function(session, sql, 1, &confirmation, 70000, &lost);
+
+	if (result == NULL)
+		return false;
+	printf("%s is now the leader%s", chosen->name, is_same_value(result_field(result, 0, "serves"), "t") ?
+		   " and accepts writes" : ", but accepts no clients until an undamaged voter takes over");
+	return true;
 }
 
 /* Return which commits are lost if "best" is forced.  An unreachable voter may have had more. */

@@ -15,6 +15,9 @@ extern const Member *best_copy_to_force(const Survey *survey);
 
 extern void best_copy_warn_unless_chosen(const Survey *survey, const Member *chosen);
 
+extern bool best_copy_make_leader(PGconn *session, const Member *chosen, const char *function,
+								  const char *confirmation);
+
 extern void best_copy_advise(Survey *survey, HttpProblemKind kind);
 
 #endif							/* PGQ_BEST_COPY_H */

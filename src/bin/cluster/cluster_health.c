@@ -365,7 +365,7 @@ survey_evaluate_health(Survey *survey)
 	}
 	cluster.reachable = survey->voters_reachable;
 	cluster.leader = survey->leader != NULL ? survey->leader->name : NULL;
-	cluster.serves = survey->leader != NULL;
+	cluster.serves = survey->leader != NULL && !member_leads_without_clients(survey->leader);
 	if (survey->leader == NULL)
 		cluster.no_leader_reason = reason;
 	else

@@ -335,11 +335,9 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 	answer = admin->yes ? NULL : ask_text("To continue, type the name of the site: ", true);
 	if (!admin->yes && (answer == NULL || strcmp(answer, admin->site) != 0))
 		return refuse_exit("not confirmed, nothing was changed", NULL);
-	if (admin_call_function(session, "SELECT quorum.takeover($1)", 1, values, 70000, &lost) == NULL)
+	if (!best_copy_make_leader(session, next, "takeover", admin->site))
 		return EXIT_DEGRADED;
-	printf("%s is now the leader and accepts writes; the other members of site %s will vote when "
-		   "they have caught up\n",
-		   next->name, admin->site);
+	printf("; the other members of site %s will vote when they have caught up\n", admin->site);
 	return EXIT_FINE;
 }
 

@@ -42,6 +42,8 @@ static const struct
 	"Free disk space, and create the slot again."},
 	[PGQ_STOP_WALSENDER_RESERVED] = {ERRCODE_TOO_MANY_CONNECTIONS, "a member of the cluster needs this WAL sender",
 	"Raise max_wal_senders on every member."},
+	[PGQ_STOP_PAGES_AHEAD] = {ERRCODE_ADMIN_SHUTDOWN, "this member has lost WAL, and could become the leader",
+	"Connect again."},
 	[PGQ_STOP_STANDBY_CLUSTER] = {ERRCODE_ADMIN_SHUTDOWN, "another cluster now accepts the writes",
 	"Connect again, and repeat the transaction."}
 };

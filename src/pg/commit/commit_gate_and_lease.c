@@ -21,6 +21,7 @@
 #include "storage/pmsignal.h"
 
 #include "commit_gate_and_lease.h"
+#include "pages_ahead.h"
 
 /* A robust futex, together with the list through which the kernel finds it. */
 typedef struct RobustFutex
@@ -161,10 +162,12 @@ pgq_gate_reset_published_lease(void)
  * Allow or forbid commits on this server (open or close the commit gate), leaving the leader lease
  * unchanged.  Called by the quorum worker.  Before it opens the gate, the worker must publish all
  * restrictions on commits, and the rule for which standbys must acknowledge them (rule D1).
+ * The gate stays closed if the pages may be ahead of the WAL (rule P16).
  */
 void
 pgq_gate_set_open(bool open)
 {
+	open = open && !pgq_pages_ahead_blocks_clients();
 	if (open && pg_atomic_read_u64(&pgq_shared->gate_first_opened_at) == 0)
 		pg_atomic_write_u64(&pgq_shared->gate_first_opened_at, pgq_now_mono());
 	pg_write_barrier();			/* both barriers pair with pgq_gate_is_open() */

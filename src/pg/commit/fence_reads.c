@@ -31,6 +31,7 @@
 #include "switchover_drain.h"
 #include "fence.h"
 #include "commit_gate_and_lease.h"
+#include "pages_ahead.h"
 #include "read_level.h"
 #include "sequence_durability.h"
 #include "subscription_commit.h"
@@ -76,6 +77,7 @@ pgq_fence_call(Oid function)
 		MyBackendType != B_BACKEND || func_volatile(function) != PROVOLATILE_VOLATILE)
 		return;
 	called = true;
+	pgq_pages_ahead_check_statement(NULL);
 	pgq_fence_check_read();
 }
 
@@ -142,7 +144,10 @@ pgq_fence_begin_query(const QueryDesc *query)
 	served = may_begin(pstmt);
 	judged = served && !is_request(pstmt);
 	if (!served)
+	{
+		pgq_pages_ahead_check_statement(writes(pstmt) || pstmt->rowMarks != NIL ? NULL : pstmt);
 		check_query(pstmt);
+	}
 	if (query != confirmed_query || !query->already_executed || pstmt->rowMarks != NIL)
 		confirmed_query = NULL;
 	return judged;

@@ -38,6 +38,7 @@
 #include "base/compat.h"
 #include "base/program.h"
 #include "health/health.h"
+#include "pages_ahead.h"
 #include "session_promotion_wait.h"
 #include "standby_cluster_readonly.h"
 
@@ -76,7 +77,6 @@ static bool in_startup_xact = false;	/* true in a client backend until its first
 static uint64 handover_until = 0;	/* in the quorum worker */
 
 static bool is_delaying(uint32 level);
-static bool is_admin_or_monitor_session(void);
 static void wait_for_gate(uint32 level);
 
 /*
@@ -132,20 +132,27 @@ pgq_session_wait_arm_for_startup_xact(void)
 
 /*
  * Transaction callback.  At pre-commit of the session's startup transaction, wait if this member is
- * becoming the leader, or if a cutover between two clusters is in progress.
+ * becoming the leader, or if a cutover between two clusters is in progress.  At any
+ * pre-commit, terminate a process that must not run on a leader that has lost WAL.
  */
 void
 pgq_session_wait_for_promotion_or_cutover(XactEvent event)
 {
-	if (!in_startup_xact || event != XACT_EVENT_PRE_COMMIT)
+	if (event != XACT_EVENT_PRE_COMMIT)
 		return;
+	if (!in_startup_xact)
+	{
+		pgq_pages_ahead_check_process();
+		return;
+	}
 	in_startup_xact = false;
-	if (is_delaying(DELAY_APPLICATIONS) && !is_admin_or_monitor_session())
+	if (is_delaying(DELAY_APPLICATIONS) && !pgq_session_is_admin_or_monitor())
 		wait_for_gate(DELAY_APPLICATIONS);
 	else if (is_delaying(DELAY_SUPERUSERS) && superuser_arg(GetSessionUserId()) &&
 			 strncmp(application_name, PGQ_PROGRAM_NAME, strlen(PGQ_PROGRAM_NAME)) != 0)
 		wait_for_gate(DELAY_SUPERUSERS);
-	pgq_standby_cluster_wait_and_set_read_only(is_admin_or_monitor_session);
+	pgq_pages_ahead_check_process();
+	pgq_standby_cluster_wait_and_set_read_only(pgq_session_is_admin_or_monitor);
 	pgq_health_record_session_start();
 }
 
@@ -170,8 +177,8 @@ is_delaying(uint32 level)
  * Return true if the session user is a superuser, has REPLICATION or the privileges of pg_monitor,
  * or may read quorum.status.
  */
-static bool
-is_admin_or_monitor_session(void)
+bool
+pgq_session_is_admin_or_monitor(void)
 {
 	Oid			user = GetSessionUserId();
 	Oid			schema = get_namespace_oid("quorum", true);

@@ -14,6 +14,8 @@
 extern void pgq_session_wait_arm_for_startup_xact(void) pg_attribute_hot;
 extern void pgq_session_wait_for_promotion_or_cutover(XactEvent event) pg_attribute_hot;
 
+extern bool pgq_session_is_admin_or_monitor(void);
+
 extern void pgq_session_wait_while_becoming_leader(void);
 
 extern void pgq_session_wait_note_handover(uint64 at);

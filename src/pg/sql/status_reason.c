@@ -16,6 +16,7 @@
 
 #include "base/background_worker.h"
 #include "base/guc.h"
+#include "commit/pages_ahead.h"
 #include "commit/replay_staleness.h"
 #include "core/quorum_members.h"
 #include "core/quorum_walpos.h"
@@ -434,6 +435,8 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 
 	if (view->removed)
 		return "it " PGQ_REMOVED_TEXT;
+	if (view->role == QUORUM_ROLE_LEADER && pgq_pages_ahead_blocks_clients())
+		return PGQ_PAGES_AHEAD_TEXT;
 	if (view->awaits_failover && view->electable &&
 		view->outlook.reachable >= view->outlook.needed)
 		return describe_manual_failover(view, buffer);

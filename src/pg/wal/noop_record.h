@@ -18,6 +18,7 @@
 
 #define PGQ_MAGIC_SIZE				8	/* stored without a terminator */
 
+#define PGQ_AHEAD_MAGIC				"pgqahead"	/* pages_ahead.c */
 #define PGQ_ARCHIVE_MAGIC			"pgqarch1"	/* archive_progress.c */
 #define PGQ_BROADCAST_MAGIC			"pgqsett"	/* broadcast_record.c, which adds a digit */
 #define PGQ_CLOCK_MAGIC				"pgqclock"	/* cluster_clock.c */

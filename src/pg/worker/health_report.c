@@ -18,6 +18,7 @@
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "commit/ledger.h"
+#include "commit/pages_ahead.h"
 #include "core/quorum_members.h"
 #include "feature_hooks.h"
 #include "health/health.h"
@@ -242,7 +243,7 @@ has_tested_restart(const QuorumView *view, const QuorumFacts *facts)
 
 /*
  * Schedule the tests that faults of this server, its sessions or other members call for, and set
- * facts->tested_for, facts->restart_tested and facts->collation_unconfirmed.
+ * facts->pages_ahead, facts->tested_for, facts->restart_tested and facts->collation_unconfirmed.
  *
  * The leader probes itself while a standby has no sessions, because that standby restarts unless
  * the leader reports the same fault.
@@ -270,6 +271,7 @@ schedule_tests(QuorumFacts *facts)
 	/* Without catalog access, assume that we lack the same libraries as the leader (rule E14). */
 	if (!EnableHotStandby)
 		facts->lacks |= leader_faults & QUORUM_DEGRADED_LIBRARIES;
+	facts->pages_ahead = pgq_pages_ahead_awaits_repair();
 	facts->tested_for = test_for_leader_faults(facts, leader_faults);
 	facts->restart_tested = has_tested_restart(view, facts);
 	facts->collation_unconfirmed = !has_confirmed_collation_mismatch(view, facts) ||
