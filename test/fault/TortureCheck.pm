@@ -9,6 +9,7 @@
 #	vanished    read once, and not there          stale       acknowledged before the read began, not in it
 #	bank        a total that changed              seq         a number handed out twice
 #	register    answers that no order explains
+#	lock        an application lock with two holders, or with a token that is not the largest
 #	clock       a time that came twice, or before one that was told already
 #	outcome     of a transaction, which is another one
 #	own         a value that its writer did not see behind quorum.read_after
@@ -87,7 +88,7 @@ sub check
 {
 	my ($self) = @_;
 	my %judge = (ledger => \&check_ledger, bank => \&check_bank, seq => \&check_sequence, register => \&note_register, list => sub {},
-		clock => \&note_time, outcome => \&check_outcome, own => \&check_own);
+		lock => \&note_lock, clock => \&note_time, outcome => \&check_outcome, own => \&check_own);
 	for my $t (@{ $self->{transactions} })
 	{
 		$self->check_appends($t) if $t->{appends};
@@ -97,6 +98,7 @@ sub check
 	$self->find('bank', "the final total is $self->{total}, not 0") if $self->{total} != 0;
 	$self->check_registers;
 	$self->check_times;
+	$self->check_locks;
 	$self->index_acknowledged;
 	my @lists = grep { $_->{kind} eq 'list' } @{ $self->{transactions} };
 	$self->check_reads($_) for @lists;
@@ -212,6 +214,31 @@ sub check_own
 	my ($key, $value) = split /:/, $said{w} // return;
 	$self->find('own', $t->{line}) if ($said{e} // '') eq 'QR002' || (defined $said{r} && $said{r} !~ /^$key:(?:.*,)?$value(?:,|$)/);
 	$self->{own_judged}++ if defined $said{r};
+}
+
+# ---- application locks -------------------------------------------------------------------------
+
+# A holder may work from the first reply until the TTL has passed since it sent its last successful request.
+sub note_lock
+{
+	my ($self, $t) = @_;
+	my ($token, $ttl) = ($t->{operations}[0] // '') =~ /^k:(\d+):(\d+)$/ or return;
+	my $holder = $self->{holders}{$token} //= { from => $t->{end}, first => $t->{line} };
+	@$holder{qw(until last)} = ($t->{start} + $ttl, $t->{line});
+	return;
+}
+
+sub check_locks
+{
+	my ($self) = @_;
+	my @holders = map { $self->{holders}{$_} } sort { $a <=> $b } keys %{ $self->{holders} // {} };
+	for my $i (1 .. $#holders)
+	{
+		my ($old, $new) = @holders[ $i - 1, $i ];
+		$self->find('lock', "$new->{first}, but it was still held: $old->{last}") if $new->{from} < $old->{until};
+	}
+	$self->{locks_judged} = @holders;
+	return;
 }
 
 # ---- registers -------------------------------------------------------------------------------

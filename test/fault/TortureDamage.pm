@@ -3,20 +3,24 @@
 #
 # The cluster survives one damaged disk, so this fault waits until all others have ended, like a
 # disk that lies (TorturePower.pm).  It then does its worst: another standby is behind, and the
-# members with intact WAL start last.  This module is a part of TortureNemesis.pm.
+# members with intact WAL start last.  In a second fault, the operator forces the damaged member
+# (rule P16).  Clients write throughout, and each round ends with amcheck on all members.
+# This module is a part of TortureNemesis.pm.
 package TortureDamage;
 
 use strict;
 use warnings;
+use File::Copy ();
 use QuorumNodes ();
 use QuorumState ();
 use QuorumWalDamage ();
 use TortureFiles;
+use TortureJudge ();
 
 # Seconds between the acknowledgement of the damaged WAL and the crash.
 my $age = 1.0;
 
-sub damage_menu { return [ 3, 'damage_wal' ] }
+sub damage_menu { return ([ 3, 'damage_wal' ], [ 2, 'force_damaged' ]) }
 
 sub damage_wal
 {
@@ -70,11 +74,25 @@ sub can_damage
 	my ($self, $victim, $lsn) = @_;
 	my (undef, $text) = QuorumNodes::run($self->{cluster}->bin('pg_controldata'), '-D', $victim->{dir});
 	my ($redo) = $text =~ /REDO location: +(\S+)/ or return 0;
+	my ($redo_file) = $text =~ /REDO WAL file: +(\S+)/;
 
 	return
 		 $self->{writes}
+	  && -e "$victim->{dir}/pg_wal/$redo_file"
 	  && TortureFiles::position($redo) + 8192 < TortureFiles::position($lsn)
 	  && !grep { $_ } values %{ QuorumState::in_directory($victim->{dir})->{left_out} };
+}
+
+sub damage
+{
+	my ($self, $victim, $lsn, $place, $kind) = @_;
+
+	unlink glob("$victim->{undo}/*");
+	QuorumWalDamage::apply("$victim->{dir}/pg_wal/$place->[0]", $place->[1], $kind);
+	$self->say_so("WAL of $victim->{name} before $lsn: $kind");
+	$self->{count}{"WAL damage ($kind)"}++;
+	$self->{damaged}{ $victim->{name} }++;
+	return;
 }
 
 sub crash_with_damage
@@ -87,20 +105,105 @@ sub crash_with_damage
 	my $kind = $self->pick(QuorumWalDamage::kinds());
 
 	$self->keep_down($victim, @intact);
-	if ($lsn && $self->can_damage($victim, $lsn))
-	{
-		unlink glob("$victim->{undo}/*");
-		QuorumWalDamage::apply("$victim->{dir}/pg_wal/$file", $offset, $kind);
-		$self->say_so("WAL of $victim->{name} before $lsn: $kind");
-		$self->{count}{"WAL damage ($kind)"}++;
-		$self->{damaged}{ $victim->{name} }++;
-	}
+	$self->damage($victim, $lsn, [ $file, $offset ], $kind) if $lsn && $self->can_damage($victim, $lsn);
 	delete $self->{reviving}{ $_->{name} } for @first;
 	$self->later(
 		$self->between(0, 10),
 		'the intact members may start',
 		sub { delete $self->{reviving}{ $_->{name} } for @intact });
 	$course->{step} = 'damaged';
+	return;
+}
+
+sub force_damaged
+{
+	my ($self) = @_;
+	return $self->when_whole('write_pages_ahead', 'a leader is going to lose WAL, and to be forced');
+}
+
+# The leader changes pages that its clients use, and writes them.  No standby receives that WAL, so its loss takes no
+# acknowledged commit with it.  The old control file makes it a crash just before the end of the checkpoint.
+sub write_pages_ahead
+{
+	my ($self, $course, $leader) = @_;
+	my $control = "$leader->{log}.control";
+
+	@$course{qw(step host)} = ('lying', $leader);
+	($course->{led}) = $self->served;
+	$self->{cluster}->network->drop($leader->{number}, $_->{number}, 100, $leader->{port}) for $self->other_nodes($leader);
+	File::Copy::copy("$leader->{dir}/global/pg_control", $control) or die "$control: $!\n";
+	my (undef, $text) = $self->{answer}->(
+		$leader, q{BEGIN;
+		SELECT lsn, file_name, file_offset
+		FROM pg_logical_emit_message(false, 'torture', repeat('x', 40000)) lsn, pg_walfile_name_offset(lsn - 10000);
+		INSERT INTO ledger SELECT id FROM ledger ORDER BY ctid DESC LIMIT 50;
+		ROLLBACK; CHECKPOINT});
+	my ($lsn, @place) = $text =~ m{^(\w+/\w+)\|(\w{24})\|(\d+)$}m;
+
+	$self->later($age, 'crash of every node', sub { $self->crash_before_force($course, $control, $lsn, @place) });
+	return;
+}
+
+sub crash_before_force
+{
+	my ($self, $course, $control, $lsn, @place) = @_;
+	my $victim = $course->{host};
+	my $file = "$victim->{dir}/global/pg_control";
+
+	$self->keep_down($victim, $self->other_nodes($victim));
+	$self->{cluster}->network->heal;
+	$course->{step} = 'damaged';
+	rename $file, "$file.new" or die "$file: $!\n";
+	File::Copy::copy($control, $file) or die "$file: $!\n";
+	if (   !$lsn
+		|| ($self->served)[0] != $course->{led}
+		|| !$self->can_damage($victim, $lsn)
+		|| QuorumState::in_directory($victim->{dir})->{floor_lsn} < TortureFiles::position($lsn))
+	{
+		rename "$file.new", $file or die "$file: $!\n";
+		delete $self->{reviving}{ $_->{name} } for $self->{cluster}->nodes;
+		return;
+	}
+	unlink "$file.new";
+	$self->damage($victim, $lsn, \@place, 'zeroed');
+	delete $self->{reviving}{ $victim->{name} };
+	$self->force_until($victim, time + 30);
+	return;
+}
+
+# The others return after the clients have had their chance.  One comes first, so that they elect no other leader.
+sub force_until
+{
+	my ($self, $victim, $limit) = @_;
+	my ($first, @rest) = $self->other_nodes($victim);
+
+	$self->revive($victim);
+	$self->{answer}->($victim, "SELECT quorum.force('$victim->{name}')");
+	my (undef, $role) = $self->{answer}->($victim, 'SELECT role FROM quorum.status');
+	if ($role !~ /^leader$/m && time < $limit)
+	{
+		return $self->later(0.5, "force $victim->{name}", sub { $self->force_until($victim, $limit) });
+	}
+	$self->{count}{'forced after damage'}++ if $role =~ /^leader$/m;
+	$self->later(2, "$first->{name} may start", sub { delete $self->{reviving}{ $first->{name} } });
+	$self->later($self->between(4, 12), 'the others may start', sub { delete $self->{reviving}{ $_->{name} } for @rest });
+	return;
+}
+
+# Return the members that have lost their own WAL, and have not been cloned yet.
+sub awaiting_clone
+{
+	my ($self) = @_;
+	return grep { -e "$_->{dir}/pg_quorum/pgsql_tmp.damage.pages_ahead" } $self->{cluster}->nodes;
+}
+
+# Every member counts as undamaged again.  A later clone or vacuum could hide corruption from the final check.
+sub check_after_repair
+{
+	my ($self) = @_;
+
+	push @{ $self->{corruption} }, TortureJudge::amcheck($self->{cluster}, $_) for $self->{cluster}->nodes;
+	$self->{count}{'amcheck after damage'}++;
 	return;
 }
 

@@ -123,6 +123,23 @@ my @amchecks = (
 	 WHERE c.relam = (SELECT oid FROM pg_am WHERE amname = 'btree') AND c.relkind = 'i' AND c.relpersistence = 'p' AND indisvalid",
 	map { "SELECT * FROM verify_heapam('$_')" } @tables);
 
+# Return what amcheck finds on the node.  While clients write, replay may cancel a check, which is then repeated.
+sub amcheck
+{
+	my ($cluster, $node) = @_;
+	my @found;
+	for my $sql (@amchecks)
+	{
+		my ($status, $text) = $cluster->psql($node, $sql);
+		for (1 .. 10)
+		{
+			($status, $text) = $cluster->psql($node, $sql) if $text =~ /conflict with recovery/;
+		}
+		push @found, "$node->{name}: " . ($text =~ s/^\s+//r) if $status != 0 || $text =~ /\S/;
+	}
+	return @found;
+}
+
 # The same rows and the same dump everywhere; returns up to where all of them have the log.
 sub compare_nodes
 {
@@ -143,11 +160,7 @@ sub compare_nodes
 		# what a new leader would hand out next was not handed out yet
 		my $numbers = $cluster->query($node, 'SELECT last_value >= coalesce(max(n), 0) FROM numbers, drawn GROUP BY last_value');
 		$check->find('seq', "$node->{name} is behind with its sequence") if $numbers ne 't' && $numbers ne '';
-		for my $sql (@amchecks)
-		{
-			my ($status, $text) = $cluster->psql($node, $sql);
-			$check->find('amcheck', "$node->{name}: $text") if $status != 0 || $text =~ /\S/;
-		}
+		$check->find('amcheck', $_) for amcheck($cluster, $node);
 	}
 	return TortureFiles::position($end);
 }

@@ -38,7 +38,7 @@ my %processes = (         # how a process of the server calls itself
 # weight, name
 my @own_menu = (
 	[ 6, 'kill_postmaster' ], [ 4, 'kill_all' ], [ 5, 'kill_process' ], [ 6, 'stop_process' ], [ 5, 'freeze_node' ], [ 3, 'freeze_worker' ],
-	[ 6, 'cut_node' ], [ 4, 'cut_one_way' ], [ 4, 'cut_pair' ], [ 3, 'cut_data_port' ], [ 3, 'cut_quorum_port' ],
+	[ 6, 'cut_node' ], [ 4, 'cut_one_way' ], [ 4, 'cut_pair' ], [ 3, 'cut_data_port' ], [ 3, 'cut_quorum_port' ], [ 5, 'reset_connections' ],
 	[ 4, 'lose_packets' ], [ 6, 'slow_network' ], [ 4, 'small_packets' ], [ 4, 'late_answers' ], [ 4, 'one_family' ], [ 2, 'stop_planned' ], [ 2, 'crash_cluster' ],
 );
 my @large_menu = ([ 3, 'cut_ring' ], [ 5, 'cut_halves' ]);    # what less than four hosts have no room for
@@ -406,6 +406,22 @@ sub cut_port
 
 sub cut_data_port { return $_[0]->cut_port('port') }
 sub cut_quorum_port { return $_[0]->cut_port('quorum_port') }
+
+# A firewall on the victim's host, or on all the others, makes a running server look like a crashed one.
+sub reset_connections
+{
+	my ($self) = @_;
+	my $node = $self->victim;
+	my $network = $self->{cluster}->network;
+	my @others = map { $_->{number} } $self->others($node);
+	if ($self->draw(2))
+	{
+		$network->firewall($node->{number}, 'input', @others);
+		return $self->cut_for("the firewall of $node->{name} resets the connections of the others");
+	}
+	$network->firewall($_, 'output', $node->{number}) for @others;
+	return $self->cut_for("the firewalls of the others reset their connections to $node->{name}");
+}
 
 sub lose_packets
 {

@@ -145,6 +145,7 @@ sub look_after_forgetting
 	{
 		my ($term) = $self->served;
 		$self->say_so("$course->{host}{name} is whole again" . ($term == ($course->{term} // $term) ? '' : " in term $term: more was lost than A4 allows for"));
+		$self->check_after_repair if $course->{step} eq 'damaged';
 		delete $self->{forgetting};
 	}
 	return 1;
@@ -154,7 +155,7 @@ sub look_after_forgetting
 sub whole
 {
 	my ($self) = @_;
-	return if @{ $self->{undo} } || $self->{watched} || $self->somebody_is_out || $self->is_forgetful;
+	return if @{ $self->{undo} } || $self->{watched} || $self->somebody_is_out || $self->is_forgetful || $self->awaiting_clone;
 	my $leader = $self->{leader}->() // return;
 	return $self->{cluster}->complaints($leader) ? undef : $leader;
 }

@@ -17,6 +17,7 @@
 #define HOSTS_MAX 15
 #define CONNECT_LIMIT_US 300000
 #define ANSWER_LIMIT_US 3000000
+#define RESIDENT_POLL_US 50000
 
 static char *hosts[HOSTS_MAX];
 static char *ports[HOSTS_MAX];
@@ -25,6 +26,7 @@ static int	current;
 static const char *user;
 static bool standby;
 static bool reader;
+static bool resident;
 static int	connections;
 static PGconn *conn;
 static char term[16];
@@ -73,6 +75,7 @@ server_init(char *addresses, const char *user_name, const char *of_kind)
 	user = user_name;
 	standby = strcmp(of_kind, "standby") == 0;
 	reader = strcmp(of_kind, "reader") == 0;
+	resident = strcmp(of_kind, "resident") == 0;
 	for (char *text = strtok(addresses, ","); text != NULL && host_count < HOSTS_MAX; text = strtok(NULL, ","))
 	{
 		char	   *colon = strrchr(text, ':');
@@ -235,6 +238,12 @@ server_find(void)
 	if (reader && ++connections % 2 == 0 &&
 		server_run("SET quorum.read_consistency = quorum", NULL, 0) != ANSWERED)
 		return false;
-	return server_run("SELECT term FROM quorum.status WHERE role = 'leader' AND gate = 'open' AND quorum.is_leader()",
-					  term, sizeof(term)) == ANSWERED && term[0] != '\0';
+	while (server_run("SELECT term FROM quorum.status WHERE role = 'leader' AND gate = 'open' AND quorum.is_leader()",
+					  term, sizeof(term)) == ANSWERED)
+	{
+		if (term[0] != '\0' || !resident || input_ended)
+			return term[0] != '\0';
+		server_pause(RESIDENT_POLL_US);
+	}
+	return false;
 }

@@ -21,6 +21,7 @@
 #define RETRY_US 20000			/* between two servers */
 #define TOKENS 16				/* of transactions whose outcome may be asked for */
 #define TOKEN_SIZE 96
+#define LOCK_TTL_MS 400			/* much less than the lease of a leader */
 
 typedef enum Kind
 {
@@ -29,6 +30,7 @@ typedef enum Kind
 	BANK,
 	SEQUENCE,
 	REGISTER,
+	LOCK,
 	CLOCK,
 	OUTCOME,
 	AGE,
@@ -38,6 +40,8 @@ typedef enum Kind
 static int	number;
 static bool standby;
 static bool reader;				/* on the leader, or on a standby */
+static bool resident;
+static long long lock_token;	/* of the application lock; 0 = not held */
 static uint64_t dice;
 static int64_t next_value;
 static int64_t seen_key[KEYS];	/* of each register: which one, and what was in it last */
@@ -62,6 +66,7 @@ work_init(int of_client, uint64_t seed, const char *of_kind)
 	number = of_client;
 	reader = of_kind[0] != '\0';
 	standby = strcmp(of_kind, "standby") == 0;
+	resident = strcmp(of_kind, "resident") == 0;
 	dice = seed * UINT64_C(0x9E3779B97F4A7C15) + (uint64_t) number + 1;
 }
 
@@ -260,6 +265,25 @@ register_operation(void)
 	return answer;
 }
 
+/* Acquire or renew the application lock.  Now and then it is left to expire. */
+static Answer
+hold_lock(void)
+{
+	char		sql[128];
+	char		value[64];
+	Answer		answer;
+
+	if (lock_token == 0 || draw(500) == 0)
+		snprintf(sql, sizeof(sql), "SELECT quorum.acquire('torture', '%d ms')", LOCK_TTL_MS);
+	else
+		snprintf(sql, sizeof(sql), "SELECT %lld WHERE quorum.renew('torture', %lld)", lock_token, lock_token);
+	answer = server_run(sql, value, sizeof(value));
+	lock_token = answer == ANSWERED ? strtoll(value, NULL, 10) : 0;
+	if (lock_token != 0)
+		note(" k:%lld:%d", lock_token, LOCK_TTL_MS * 1000);
+	return answer;
+}
+
 static Answer
 tell_time(void)
 {
@@ -444,6 +468,8 @@ single(Kind kind)
 {
 	if (kind == REGISTER)
 		return register_operation();
+	if (kind == LOCK)
+		return hold_lock();
 	if (kind == CLOCK)
 		return tell_time();
 	if (!server_visit())
@@ -456,6 +482,11 @@ some_kind(void)
 {
 	int			die = standby ? 0 : draw(20);
 
+	if (resident)
+	{
+		reader = lock_token != 0;
+		return draw(2) == 0 ? LOCK : LIST;
+	}
 	if (!reader && draw(10) == 0)
 		return CLOCK;
 	if (!reader && draw(20) == 0)
@@ -469,7 +500,7 @@ void
 work_transaction(void)
 {
 	static const char *const answers[] = {"ok", "failed", "unknown"};
-	static const char *const kinds[] = {"list", "ledger", "bank", "seq", "register", "clock", "outcome", "list", "own"};
+	static const char *const kinds[] = {"list", "ledger", "bank", "seq", "register", "lock", "clock", "outcome", "list", "own"};
 	Kind		kind = some_kind();
 	bool		reads_only = reader || (kind == BANK && draw(3) == 0);
 	int			level = draw(3);

@@ -70,6 +70,10 @@ my @times = ('0 10 ok 0 1 3 clock c:500', '11 20 ok 0 1 3 clock c:501', '5 15 ok
 fine('a time that goes forward', [@times]);
 found('clock', 'a time that came before', [ @times, '21 30 ok 0 1 4 clock c:400' ]);
 found('clock', 'a time that comes twice', [ @times, '5 30 ok 0 1 4 clock c:501' ]);
+my @held = ('0 10 ok 0 1 3 lock k:7:100', '50 60 ok 0 1 3 lock k:7:100', '70 80 ok 0 2 4 lock');
+fine('a lock that passes on after its TTL', [ @held, '140 150 ok 0 2 4 lock k:8:100' ]);
+found('lock', 'a lock with two holders', [ @held, '130 149 ok 0 2 4 lock k:8:100' ]);
+found('lock', 'a token that decreases', [ @held, '200 210 ok 0 2 4 lock k:6:100' ]);
 my @named = ('0 10 unknown 0 1 3 list T::7:0/1:ab:9 a:1:11', '0 10 failed 0 1 3 list T::7:0/1:ab:8 a:1:12');
 fine('outcomes', [ @named, '20 30 ok 0 1 0 outcome o:committed:7:0/1:ab:9', '20 30 ok 0 1 0 outcome o:aborted:7:0/1:ab:8', '20 30 ok 0 1 0 outcome o:in_progress:7:0/1:ab:9' ],
 	lists => { 1 => [11] });

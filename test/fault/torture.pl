@@ -188,6 +188,12 @@ sub torture
 	start_client($_) for 1 .. $option{clients};
 	start_client(1 + $option{clients}, 'standby');
 	start_client(2 + $option{clients}, 'reader');
+	for my $node ($cluster->nodes)
+	{
+		my $number = 2 + $option{clients} + $node->{number};
+		run_client("client.$number", { number => $number }, $client_program, "$node->{host}:$node->{port}", 'postgres', $number,
+			$option{seed}, 'resident');
+	}
 	start_writer();
 	while (time() < $until)
 	{
@@ -212,7 +218,8 @@ sub wait_healthy
 	for (;;)
 	{
 		my $leader = leader();
-		@complaints = $leader ? $cluster->complaints($leader) : 'nobody leads';
+		@complaints = map { "$_->{name} has not been cloned" } $nemesis->awaiting_clone;
+		push @complaints, $leader ? $cluster->complaints($leader) : 'nobody leads';
 		return $leader if !@complaints;
 		die "after $heal_limit s: " . join('; ', @complaints) . "\n" if time() > $limit;
 		if (time() > $again)
@@ -290,6 +297,7 @@ my $fine = eval {
 	$check->find('snapshot', $_) for QuorumNodes::read_lines($findings);
 	$check->find(@$_) for $tools->findings, @of_subscription;
 	$check->find('false alarm', $_) for $nemesis->false_alarms;
+	$check->find('amcheck', $_) for @{ $nemesis->{corruption} // [] };
 	$check->find('nobody served', $_) for @{ $nemesis->{gaps} // [] };
 	$check->find('no workload', 'no transaction was acknowledged, so the checks prove nothing') if !$check->{ok};
 	1;
@@ -302,7 +310,8 @@ if ($check)
 {
 	printf "transactions: %d acknowledged, %d refused, %d without answer; reads: %d on leaders, %d on standbys; terms served: %d\n",
 	  $check->{ok}, $check->{failed}, $check->{unknown}, $check->{reads}, $check->{standby_reads}, $check->{terms};
-	printf "what clients can know: %d times, %d outcomes, %d reads of own writes\n", map { $_ // 0 } @$check{qw(times_judged outcomes_judged own_judged)};
+	printf "what clients can know: %d times, %d outcomes, %d reads of own writes, %d holders of a lock\n",
+	  map { $_ // 0 } @$check{qw(times_judged outcomes_judged own_judged locks_judged)};
 	my $changes = $check->{changes};
 	printf "changes of leader: %d failovers and %d switchovers, %d to another node; failovers by why the term ended: %s\n",
 	  @$changes{qw(failovers switchovers moved)}, join(', ', map { "$_ $changes->{why}{$_}" } sort keys %{ $changes->{why} }) || 'none';
@@ -320,6 +329,7 @@ else
 	$subscription->stop_load if $subscription;    # close_workspace() waits for every forked child
 	kill 'KILL', map { -$_ } grep { defined } $bulk_pid, $nemesis->{away};
 	print "nobody served: $_\n" for @{ $nemesis->{gaps} // [] };
+	print "amcheck: $_\n" for @{ $nemesis->{corruption} // [] };
 	print "$_->[0]: $_->[1]\n" for $tools ? $tools->findings : ();
 	print map { $cluster->log_tail($_, 30) } grep { -e $_->{log} } $cluster->nodes;
 }

@@ -131,6 +131,15 @@ sub reject
 	return $self->_ask('reject', $from, $to, $port);
 }
 
+# The firewall on the host of a node answers with TCP resets: to packets from the other nodes ("input"), or to
+# those that the host itself sends to them ("output").  Clients are not affected.
+sub firewall
+{
+	my ($self, $number, $hook, @others) = @_;
+	$self->_note_bad($number, $_) for @others;
+	return $self->_ask('firewall', $number, $hook, @others);
+}
+
 # A node receives at most so many kB a second from these ports of the others.
 sub throttle { my ($self, $to, $kilobytes, @ports) = @_; return $self->_ask('throttle', $to, $kilobytes, @ports) }
 
@@ -298,7 +307,7 @@ sub _serve
 	{
 		chomp $line;
 		my ($what, @words) = split /\t/, $line;
-		my $order = $what =~ /^(?:start|cut|power_off|drop|reject|throttle|drop_large|drop_everywhere|add_segment|only_family|slow|heal|mount|unmount)$/ ? $self->can("_$what") : undef;
+		my $order = $what =~ /^(?:start|cut|power_off|drop|reject|firewall|throttle|drop_large|drop_everywhere|add_segment|only_family|slow|heal|mount|unmount)$/ ? $self->can("_$what") : undef;
 		my $answer = eval { $order ? $order->($self, @words) : die "no such order: $what\n" };
 		print $out defined $answer ? "$answer\n" : 'failed: ' . ($@ =~ tr/\n/ /r) . "\n";
 	}
@@ -387,6 +396,18 @@ sub _reject
 	return 'ok';
 }
 
+sub _firewall
+{
+	my ($self, $number, $hook, @others) = @_;
+	my $end = $hook eq 'input' ? 'saddr' : 'daddr';
+	my @matches = map { ("ip $end " . $self->address($_), "ip6 $end " . $self->address6($_)) } @others;
+	$self->_run('nsenter', "--net=/proc/$self->{holders}[$number - 1]/ns/net", 'nft', join '; ', 'add table inet firewall',
+		"add chain inet firewall $hook { type filter hook $hook priority 0; }",
+		map { "add rule inet firewall $hook $_ meta l4proto tcp reject with tcp reset" } @matches);
+	$self->{firewalls}{$number} = 1;
+	return 'ok';
+}
+
 sub _throttle
 {
 	my ($self, $to, $kilobytes, @ports) = @_;
@@ -425,6 +446,7 @@ sub _heal
 	my ($self) = @_;
 	$self->_run('nsenter', "--net=/proc/$self->{holders}[$_ - 1]/ns/net", qw(nft delete table inet power)) for splice @{ $self->{powerless} // [] };
 	$self->_run('nsenter', "--net=/proc/$_/ns/net", qw(nft delete table inet loss)) for splice @{ $self->{lossy} // [] };
+	$self->_run('nsenter', "--net=/proc/$self->{holders}[$_ - 1]/ns/net", qw(nft delete table inet firewall)) for keys %{ delete $self->{firewalls} // {} };
 	$self->_run('nft', "flush chain inet drill cut; add rule inet drill cut iifname $device accept");
 	if ($self->{to_relay})
 	{
