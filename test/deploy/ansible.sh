@@ -158,6 +158,7 @@ step_certificates()
 	yaml_block pg_quorum_tls_directory | set_variables
 	changes_only "$hosts"
 	wait_until 30 'beta presents its certificate' presents_certificate 10.0.0.2 "$work/tls/beta.crt"
+	! sql beta 'SHOW quorum.conninfo' | grep pg_quorum-tls || fail 'an existing cluster verifies the new certificates at once'
 	echo 'pg_quorum_tls_verify: true' | set_variables
 	changes_only "$hosts"
 	sql beta 'SHOW quorum.conninfo' | grep verify-full

@@ -122,6 +122,8 @@ step_lint()
 		"$(sed -n "s/^default_version = '\(.*\)'/\1/p" /sources/control/pg_quorum.control)"
 	helm lint --strict $chart --set existingSecret=own,podAntiAffinity=required,metrics.podMonitor.enabled=true,persistence.storageClass=fast
 	expect 'Secrets rendered with existingSecret' "$(helm template pg $chart --set existingSecret=own | grep -c '^kind: Secret')" 0
+	expect 'verification in a new cluster' "$(helm template pg $chart --set tls.existingSecret=own | grep -c verify-full)" 1
+	expect 'verification if it is declined' "$(helm template pg $chart --set tls.existingSecret=own,tls.verify=false | grep -c verify-full)" 0
 	for value in replicas=2 replica=5 settings.port=5433 bootstrap.user=postgres bootstrap.window=soon fullnameOverride=1st tls.verify=true \
 		backup.schedule.weekly=x updateStrategy=Never; do
 		! helm template pg $chart --set $value >/dev/null || fail "the chart accepts $value"

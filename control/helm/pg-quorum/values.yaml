@@ -42,8 +42,9 @@ repair: []
 tls:
   # A Secret with the keys tls.crt, tls.key and ca.crt.  If empty, the cluster issues its own certificates.
   existingSecret: ""
-  # The members verify each other with ca.crt.  In an existing cluster, turn this on when all of them present tls.crt.
-  verify: false
+  # Whether the members verify each other with ca.crt.  By default, a new cluster does, and an existing one does not change.
+  # In an existing cluster, turn this on when all members present tls.crt.
+  verify: null
 
 backup:
   # A Secret with the key pgbackrest.conf.  It turns on WAL archiving and backups.  The image must contain pgBackRest.

@@ -11,9 +11,16 @@
 {{- if $tls.existingSecret }}
 {{- $settings = merge $settings (dict "ssl_cert_file" "/etc/pg_quorum-tls/tls.crt" "ssl_key_file" "/etc/pg_quorum-tls/tls.key") }}
 {{- end }}
-{{- if $tls.verify }}
+{{- $verifying := "sslmode=verify-full sslrootcert=/etc/pg_quorum-tls/ca.crt" }}
+{{- $verify := $tls.verify }}
+{{- if and $tls.existingSecret (not (kindIs "bool" $verify)) }}
+{{- /* Running members that do not verify each other may still present other certificates. */}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $verify = or (not $running) (contains $verifying (toJson $running.spec)) }}
+{{- end }}
+{{- if $verify }}
 {{- $_ := required "tls.verify requires tls.existingSecret" $tls.existingSecret }}
-{{- $_ = set $settings "quorum.conninfo" "sslmode=verify-full sslrootcert=/etc/pg_quorum-tls/ca.crt" }}
+{{- $_ = set $settings "quorum.conninfo" $verifying }}
 {{- end }}
 {{- if and $backup.existingSecret (not $backup.restoreOnly) }}
 {{- $settings = merge $settings (dict "archive_mode" "on" "archive_command" "pgbackrest archive-push %p" "archive_timeout" "5min") }}

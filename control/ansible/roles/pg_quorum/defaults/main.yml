@@ -13,7 +13,7 @@ pg_quorum_allow: []
 pg_quorum_http: ""
 pg_quorum_settings: {}
 pg_quorum_tls_directory: ""
-pg_quorum_tls_verify: false
+pg_quorum_tls_verify: "{{ pg_quorum_tls_directory | length > 0 and not pg_quorum_has_unverifying_member }}"
 pg_quorum_pgbackrest: {}
 pg_quorum_backup_schedule: {full: "Sun 02:00", incr: "Mon..Sat 02:00"}
 pg_quorum_wait: 600

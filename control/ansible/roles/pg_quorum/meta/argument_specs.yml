@@ -58,7 +58,7 @@ argument_specs:
         description: Directory on the control node with ca.crt, and with HOST.crt and HOST.key for each server.
         type: str
       pg_quorum_tls_verify:
-        description: Whether the members verify each other with ca.crt.
+        description: Whether the members verify each other with ca.crt. By default, a new cluster does, and an existing one does not change.
         type: bool
       pg_quorum_pgbackrest:
         description: The global options of pgBackRest. They turn on WAL archiving and backups.

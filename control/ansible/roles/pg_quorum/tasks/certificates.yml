@@ -16,3 +16,14 @@
     mode: "0640"
   diff: false
   loop: "{{ ['ca.crt'] + ([] if pg_quorum_is_witness else ['server.key', 'server.crt']) }}"
+
+- name: Check whether this host is a member that does not verify the others
+  ansible.builtin.shell:
+    cmd: >-
+      test -e {{ pg_quorum_directory | quote }}/pg_quorum/state &&
+      ! grep -q '^quorum.conninfo.*sslrootcert={{ pg_quorum_tls_path }}/' {{ pg_quorum_directory | quote }}/postgresql.auto.conf
+  register: pg_quorum_unverifying
+  changed_when: false
+  failed_when: false
+  check_mode: false
+  when: not pg_quorum_is_witness

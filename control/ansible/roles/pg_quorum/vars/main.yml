@@ -47,6 +47,10 @@ pg_quorum_tls_path: /etc/pg_quorum-tls
 pg_quorum_tls_arguments:
   - --set=ssl_cert_file={{ pg_quorum_tls_path }}/server.crt
   - --set=ssl_key_file={{ pg_quorum_tls_path }}/server.key
+# Members that do not verify each other may still present other certificates.  certificates.yml registers the result.
+pg_quorum_has_unverifying_member: >-
+  {{ 0 in pg_quorum_server_hosts | map('extract', hostvars) | selectattr('pg_quorum_unverifying.rc', 'defined')
+     | map(attribute='pg_quorum_unverifying.rc') | list }}
 pg_quorum_verify_arguments:
   - --set=quorum.conninfo=sslmode=verify-full sslrootcert={{ pg_quorum_tls_path }}/ca.crt
 pg_quorum_archive_arguments:
