@@ -179,9 +179,10 @@ like(
 	qr/^1 .*using the backup that an earlier run has restored/s,
 	'the same command does');
 like(
-	works('restore continues', @restore, "$copy && true"),
-	qr/--command is not run, because recovery has already begun/,
-	'... and reports a --command that comes too late');
+	command(@restore, "$copy && true"),
+	qr/^1 .*is not empty.*Omit --command/s,
+	'another --command is not ignored once recovery has begun');
+works('restore continues', @restore, $copy);
 ok(!-e directory(3) . '/pg_quorum.restored_by', 'the record of the command is removed');
 kill_node(3);
 
