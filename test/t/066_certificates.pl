@@ -313,8 +313,10 @@ like(
 	'init refuses a secret that can be guessed');
 write_file(directory(2) . '/pg_quorum.secret', "5be0c7319f4d82a6e13b70d9c58f246a\n");
 like(
-	(run_it('pg_quorum', 'init', place(2), '--yes', '--restart', "--token-file=$token"))[2],
-	qr/the cluster is not encrypted, because its secret has the format of release 1.3/,
-	'init keeps an existing secret of format 1, and warns');
+	join('', run_it('pg_quorum', 'init', place(2), '--yes', '--restart', "--token-file=$token")),
+	qr/^1.*cannot create an encrypted cluster, because .* has the format of release 1\.3/s,
+	'init refuses an existing secret of format 1');
+is((run_it('pg_quorum', 'init', place(2), '--yes', '--restart', '--no-encrypt', "--token-file=$token"))[0],
+	0, '... unless encryption is declined');
 
 done_testing();
