@@ -119,7 +119,6 @@ step_conventions()
 	for name in one two; do
 		expect "scripts and settings on $name" \
 			"$(podman exec --env PGPASSWORD="$password" one psql -XAt -h $name -U Admin -d 'my shop' -c "$query")" 'sql gz sh|123|5MB|C'
-		expect "process 1 of $name" "$(podman exec $name cat /proc/1/comm)" postgres
 		wait_until 60 "$name reports a leader" has_leader $name
 	done
 	! podman exec --env PGPASSWORD=wrong one psql -X -h two -U Admin -d postgres -c '' || fail 'a wrong password is accepted'
@@ -151,6 +150,11 @@ step_witness()
 	for name in left right judge; do member $name left,right --env PG_QUORUM_WITNESS=judge --env POSTGRES_PASSWORD=x $IMAGE; done
 	for name in left right judge; do wait_until 300 "$name is healthy" podman healthcheck run $name; done
 	wait_until 60 'three healthy voters' podman exec right pg_quorum check
+	podman exec left psql -Xc "SELECT quorum.switchover('left') WHERE NOT quorum.is_leader()"
+	# shellcheck disable=SC2016
+	podman exec left sh -c 'kill -9 "$(head -n 1 "$PGDATA/postmaster.pid")"'
+	wait_until 60 'a killed leader resigns before its container ends' has_logged right 'lost: it reported that it had failed'
+	expect 'exit code after the kill' "$(timeout 60 podman wait left)" 137
 	podman rm --force --time 0 --volumes left
 	wait_until 60 'the remaining server accepts writes' podman exec right psql -Xc 'CREATE TABLE t ()'
 	podman rm --force --volumes right judge

@@ -40,11 +40,23 @@ static ServerUnit *server_units = NULL;
 
 static const char drop_in_text[] =
 "# Written by pg_quorum.  Use \"systemctl edit\" to override these settings.\n"
+"[Unit]\n"
+"StartLimitIntervalSec=0\n"
 "[Service]\n"
 "Restart=on-failure\n"
-"RestartSec=5s\n"
+"RestartSec=500ms\n"
 "TimeoutStartSec=infinity\n"
 "OOMPolicy=continue\n";
+
+/*
+ * With KillMode=mixed, as in PGDG's unit, systemd kills the quorum worker the moment the postmaster
+ * has died, and the other members then wait for the lease.  Let the worker resign.  The stop signal
+ * would now reach all processes, so a command requests the fast shutdown.
+ */
+static const char mixed_drop_in_text[] =
+"KillMode=control-group\n"
+"KillSignal=SIGTERM\n"
+"ExecStop=-/bin/sh -c 'test -z \"$$MAINPID\" || { kill -INT $$MAINPID; tail --pid=$$MAINPID -s 0.05 -f /dev/null; }'\n";
 
 /*
  * Debian's unit ignores the exit status of the postmaster, and its stop command fails whenever the
@@ -458,6 +470,7 @@ bool
 systemd_write_drop_in(const char *unit)
 {
 	const char *path = psprintf(DROP_IN_FILE, unit);
+	bool		kills_at_once = strcmp(systemd_unit_property(unit, "KillMode"), "mixed") == 0;
 	FILE	   *file;
 
 	if (!stays_down_after_crash(unit))
@@ -466,7 +479,8 @@ systemd_write_drop_in(const char *unit)
 	(void) mkdir(psprintf(DROP_IN_DIRECTORY, unit), 0755);
 	file = fopen(path, "w");
 	if (file == NULL ||
-		fprintf(file, "%s%s", drop_in_text, is_debian_unit(unit) ? debian_drop_in_text : "") < 0 ||
+		fprintf(file, "%s%s", drop_in_text, is_debian_unit(unit) ? debian_drop_in_text :
+				kills_at_once ? mixed_drop_in_text : "") < 0 ||
 		fclose(file) != 0)
 		return refuse("could not write \"%s\": %m", NULL, path);
 	printf("wrote %s: systemd restarts the server after a crash\n", path);
