@@ -476,9 +476,8 @@ sub sanitized
 # Libraries of other releases take longer to build than most tests do.  Returns the make targets that are needed.
 sub upgrade_targets
 {
-	my @programs = grep { $ENV{OLD} || !/^276_/ } selected_programs();    # 276 runs a release only with OLD
-	my @lines = map { QuorumNodes::read_lines("test/t/$_.pl") } @programs;
-	return List::Util::uniq(map { /QuorumUpgrade/ ? 'next' : /\blast_release\(/ ? 'last-release' : m{build/(next|released|older)} } @lines);
+	my @lines = map { QuorumNodes::read_lines("test/t/$_.pl") } selected_programs();
+	return List::Util::uniq(map { /QuorumUpgrade/ ? 'next' : /\blast_release\(/ ? 'released' : /\bold_releases\(/ ? 'all-releases' : m{build/(next|released|older)} } @lines);
 }
 
 # Build and install with what every suite on servers needs.

@@ -61,7 +61,9 @@ check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHea
 	HttpProblemKind own = http_problem_kind_of_reason(member->own_reason);
 	const char *name = member->name;
 
-	if (!member->reachable)
+	if (member->outdated)
+		http_report_add(report, HTTP_PROBLEM_OUTDATED, name, NULL);
+	else if (!member->reachable)
 		http_report_add(report, member->cut_off ? HTTP_PROBLEM_CUT_OFF :
 						member->state_unreadable ? HTTP_PROBLEM_STATE_UNREADABLE :
 						HTTP_PROBLEM_UNREACHABLE, name, describe_absent_member(member));

@@ -35,8 +35,8 @@ skip_words(const char *text, const char *prefix)
 }
 
 /*
- * Convert the problem that the leader has reported to this standby, if it concerns the member.
- * Leaders of all releases send the text of an HttpProblem, which begins with the member's name.
+ * Convert the problem that the leader has reported to this standby, if it concerns the member.  The
+ * leader sends the text of an HttpProblem, which begins with the member's name.
  */
 static void
 apply_leader_report(const QuorumView *view, const QuorumMemberView *member,
@@ -110,6 +110,7 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 	health->leads = member->is_leader;
 	health->out_of_sync = member->member.left_out;
 	health->reachable = member->is_self || member->heard;
+	health->outdated = strcmp(stats->unelectable_reason, PGQ_OUTDATED_TEXT) == 0;
 	health->not_streaming = http_member_lacks_stream(snapshot, live, index);
 	if (own_reason[0] != '\0')
 		health->reason = health->own_reason = own_reason;

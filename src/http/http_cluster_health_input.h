@@ -13,7 +13,7 @@
 #include "http_problems.h"
 
 #define HTTP_MEMBERS_MAX	32
-#define HTTP_PROBLEMS_MAX	(HTTP_MEMBERS_MAX + 8)
+#define HTTP_PROBLEMS_MAX	(HTTP_MEMBERS_MAX + 9)
 
 /* What the caller knows about the health of one member. */
 typedef struct HttpMemberHealth
@@ -24,6 +24,7 @@ typedef struct HttpMemberHealth
 	bool		leads;
 	bool		out_of_sync;	/* commits do not wait for this voter, so it is not electable */
 	bool		reachable;		/* reachable from the leader or from the caller */
+	bool		outdated;		/* a member rejects it, because its release is too old */
 	bool		refuses;		/* the node is up, but PostgreSQL rejects connections */
 	bool		not_streaming;	/* it should be receiving WAL but is not */
 	const char *session_error;	/* why the caller cannot query it; NULL = it can, or that says

@@ -5,9 +5,9 @@
  * "pg_quorum status", "pg_quorum check", quorum.check(), the status page and the server log all take
  * them from this table.  http_cluster_health.c decides which problems exist.
  *
- * Members of all releases report their own problem as text, in quorum.status and on the quorum
- * port.  The receiver converts that text with http_problem_kind_of_reason(), and then decides by
- * the kind alone.  The column "reason" of a released row must therefore not change.
+ * Members report their own problem as text, in quorum.status and on the quorum port.  The receiver
+ * converts that text with http_problem_kind_of_reason(), and then decides by the kind alone.  The
+ * column "reason" of a released row must therefore not change.
  *
  * A test must run each command as it is printed; see test/lint/advice.pl.  Advice that can lose or
  * replace data says so, and belongs only to kinds for which no milder remedy exists.
@@ -39,6 +39,10 @@
 	{HTTP_WARNING, .text = OWN_REASON, .reason = (words), .advice = (remedy), .from_backlog = true}
 
 const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
+	[HTTP_PROBLEM_OUTDATED] = {HTTP_FAILURE,
+		.text = "{member} " PGQ_OUTDATED_TEXT " to work with this one",
+		.advice = "If the other members run this release or the previous one, upgrade it, and restart it on its host. "
+		"Otherwise see \"Upgrading an older cluster\" in the manual."},
 	[HTTP_PROBLEM_UNREACHABLE] = {HTTP_FAILURE, .text = "{member} is unreachable{, and detail}",
 		.advice = "Start the member's server, or repair the network between the members."},
 	[HTTP_PROBLEM_CUT_OFF] = {HTTP_FAILURE, .text = "{member} is unreachable{, and detail}",
@@ -142,6 +146,9 @@ const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
 		.advice = "Start the missing members of the other zones, or add a member or a witness there."},
 	[HTTP_PROBLEM_MANUAL_FAILOVER] = {HTTP_NOTE, .text = "automatic failover is off",
 		.advice = "If the leader fails, no other member takes over until an operator asks for it."},
+	[HTTP_PROBLEM_OTHER_RELEASE] = {HTTP_NOTE,
+		.text = "another release than that of this command runs on {detail}",
+		.advice = "Install the same release on all hosts, and restart the members and witnesses that do not run it."},
 	[HTTP_PROBLEM_STANDBY_CLUSTER] = {HTTP_NOTE,
 		.text = "this cluster is read-only because of a major upgrade: it replicates from another cluster, which accepts the writes",
 		.reason = PGQ_STANDBY_CLUSTER_TEXT,

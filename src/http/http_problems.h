@@ -16,6 +16,7 @@
 typedef enum HttpProblemKind
 {
 	/* Problems of a member that others observe. */
+	HTTP_PROBLEM_OUTDATED,
 	HTTP_PROBLEM_UNREACHABLE,
 	HTTP_PROBLEM_CUT_OFF,
 	HTTP_PROBLEM_STATE_UNREADABLE,
@@ -68,6 +69,7 @@ typedef enum HttpProblemKind
 	HTTP_PROBLEM_DEGRADED_SUCCESSOR,
 	HTTP_PROBLEM_FATAL_ZONE,
 	HTTP_PROBLEM_MANUAL_FAILOVER,
+	HTTP_PROBLEM_OTHER_RELEASE,
 	HTTP_PROBLEM_STANDBY_CLUSTER,
 
 	/* Problems of a cluster in which no member accepts writes. */

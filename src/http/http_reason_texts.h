@@ -3,7 +3,7 @@
  *	  Status reasons that the health classification and the pg_quorum command recognize.
  *
  * The server produces these texts in quorum.status and quorum.members.  The command reads them from
- * members of all releases, so they must not change.
+ * members of other releases too, so they must not change.
  */
 #ifndef PGQ_HTTP_REASON_TEXTS_H
 #define PGQ_HTTP_REASON_TEXTS_H
@@ -62,6 +62,12 @@
 
 /* Start of the reason in quorum.members for a silent member.  More about that member follows. */
 #define PGQ_NOT_HEARD_TEXT	"not heard: "
+
+/* Reason in quorum.members for a member that this server rejects. */
+#define PGQ_OUTDATED_TEXT	"runs a release of pg_quorum that is too old"
+
+/* Start of the reason in quorum.members for a witness of another release.  The release follows. */
+#define PGQ_WITNESS_RELEASE_TEXT	"witness: has no data, and runs release "
 
 /* Words after the name of a member in the problem that a leader reports to its standbys. */
 #define PGQ_NO_WAL_TEXT			"receives no WAL"

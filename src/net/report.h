@@ -13,6 +13,7 @@
 typedef struct PgqReport
 {
 	int			error;			/* errno; 0 = none was to blame */
+	bool		is_warning;		/* for the log: an operator has to act */
 	char		message[PGQ_REPORT_SIZE];
 	char		detail[PGQ_REPORT_SIZE];	/* may be empty */
 	char		hint[PGQ_REPORT_SIZE];	/* likewise */

@@ -9,6 +9,7 @@
 #ifndef PGQ_TRANSPORT_H
 #define PGQ_TRANSPORT_H
 
+#include "core/quorum_message.h"
 #include "host.h"
 #include "secret_keys.h"
 
@@ -117,6 +118,8 @@ extern bool pgq_transport_peer_cannot_connect(QuorumNodeId id, bool heard);
 
 /* For some seconds it has answered, and not known the secret of this node. */
 extern bool pgq_transport_is_stranger(QuorumNodeId peer);
+
+extern QuorumRelease pgq_transport_peer_release(QuorumNodeId id);
 
 /* For some seconds two servers have said that they are this member, or this node is one of them. */
 extern bool pgq_transport_saw_duplicate_id_recently(QuorumNodeId id);

@@ -5,6 +5,7 @@
 #ifndef PGQ_TRANSPORT_LINK_H
 #define PGQ_TRANSPORT_LINK_H
 
+#include "core/quorum_message.h"
 #include "transport_frame.h"
 #include "transport_socket.h"
 #include "transport_tls.h"
@@ -33,6 +34,7 @@ typedef struct PgqLink
 	/* the other end, as it proved to be */
 	PgqIdentity who;
 	QuorumNodeId target;		/* node id the dialler looks for */
+	QuorumRelease release;		/* in: according to its last message */
 
 	PgqTls		tls;
 	int			secret;			/* index of the secret in use */

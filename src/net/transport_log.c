@@ -12,6 +12,7 @@ static const char *const kind_names[PGQ_LOG_KINDS] = {
 	"authentication failed",
 	"malformed data",
 	"identity refused",
+	"release too old",
 	"request to join meant for another member",
 	"peer does not read",
 	"handshake timed out",

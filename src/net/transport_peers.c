@@ -361,6 +361,18 @@ pgq_transport_is_stranger(QuorumNodeId id)
 	return peer != NULL && peer->stranger && peer->complained;
 }
 
+/* Return the release of the peer, which is known while it has a connection to this node. */
+QuorumRelease
+pgq_transport_peer_release(QuorumNodeId id)
+{
+	for (int i = 0; i < PGQ_MAX_INCOMING; i++)
+	{
+		if (pgq_transport->in[i].phase == PGQ_LINK_UP && pgq_transport->in[i].who.node_id == id)
+			return pgq_transport->in[i].release;
+	}
+	return QUORUM_RELEASE_SAME;
+}
+
 /* ---- member set --------------------------------------------------------- */
 
 void

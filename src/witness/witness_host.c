@@ -54,7 +54,7 @@ put_report(const char *level, const PgqReport *report)
 void
 pgq_host_log(const PgqReport *report)
 {
-	put_report("LOG", report);
+	put_report(report->is_warning ? "WARNING" : "LOG", report);
 }
 
 void

@@ -146,9 +146,6 @@ test_delayed_standby(void)
 	query = test_from(&host, 3, QUORUM_MSG_PRE_VOTE_REQUEST, 2);
 	(void) test_message(&host, &query);
 	test_claim(reports(3, UNKNOWN, 3601 * SECOND + 1), "... also if it then sends a message without an age");
-	ack.data_age_us = 3600 * SECOND;
-	(void) test_message(&host, &ack);
-	test_claim(reports(3, UNKNOWN, UNKNOWN), "an age that release 1.5 has capped at the delay is not believed");
 }
 
 /* ---- On a standby ---- */

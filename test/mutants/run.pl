@@ -120,9 +120,10 @@ if (defined $option{logs})
 }
 my @parts = qw(src test control sql expected docs Makefile);
 my @programs = map { glob "test/t/$_->{words}[0]_*.pl" } grep { $_->{kind} eq 'tap' } @kills;
-for my $target (qw(older released))
+my %need = (older => qr{build/older}, released => qr/\blast_release\(/);
+for my $target (sort keys %need)
 {
-	next if !grep { MutantList::slurp($_) =~ m{build/$target} } @programs;
+	next if !grep { MutantList::slurp($_) =~ $need{$target} } @programs;
 	system($ENV{MAKE} || 'make', '-s', '--no-print-directory', '-j2', $target) == 0 or die "make $target failed\n";
 	push @parts, "build/$target";
 }

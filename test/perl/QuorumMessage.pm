@@ -10,7 +10,7 @@ use warnings;
 
 use constant {
 	MAJOR => 3,
-	MINOR => 0,
+	MINOR => 7,
 	RESIGN => 8,
 	INVITE => 10,
 	LEADER => 3,
@@ -25,7 +25,7 @@ sub block { my ($bytes) = @_; return pack('S<', length $bytes) . $bytes; }
 sub head
 {
 	my ($type, %field) = @_;
-	return pack 'C C C L< L< L< C L< L< L< Q<', MAJOR, MINOR, $type,
+	return pack 'C C C L< L< L< C L< L< L< Q<', MAJOR, $field{minor} // MINOR, $type,
 	  map { $_ // 0 } @field{qw(from to term role set_term set_version tli lsn)};
 }
 
@@ -33,7 +33,7 @@ sub head
 sub resign
 {
 	my (%field) = @_;
-	return head(RESIGN, %field) . pack 'C L<', POSTMASTER_DIED, 0;
+	return head(RESIGN, %field) . pack 'C L< C', POSTMASTER_DIED, 0, 0;
 }
 
 # "Join my cluster as node `to`."  members: { id => name }, of which each shall become a voter.
@@ -43,8 +43,9 @@ sub invite
 	my %names = %{ $field{members} };
 	my $set = pack 'L< L< L< Q< C', $field{term}, 1, $field{next_node_id}, 0, scalar keys %names;
 
-	$set .= block(pack 'L< C C C S< S< a16 S</a S</a', $_, LEARNER, VOTER, 0, 9, 9, '', $names{$_}, '127.0.0.1')
+	$set .= block(pack 'L< C C C S< S< a16 S</a S</a S</a S</a C', $_, LEARNER, VOTER, 0, 9, 9, '', $names{$_}, '127.0.0.1', '', '', 0)
 	  for sort keys %names;
+	$set .= pack 'C L< C Q<', 0, 0, 0, 0;
 	return head(INVITE, %field, role => LEADER, set_term => $field{term}, set_version => 1)
 	  . pack('a16 Q< L<', @field{qw(cluster_id system_identifier to)}) . block($set);
 }

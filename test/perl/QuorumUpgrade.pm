@@ -14,8 +14,8 @@ use QuorumStrict admit => ['host postgres app 127.0.0.1/32 trust'];    # for sta
 use Symbol ();
 use Test::More;
 
-our @EXPORT = qw(%dir $old_path installation install_package last_release version_of replace_library works kill_leader
-  switch_to extension rows start_writer);
+our @EXPORT = qw(%dir $old_path installation install_package last_release old_releases version_of replace_library
+  command_output works answers kill_leader switch_to extension rows start_writer);
 
 our %dir = map { chomp(my $value = `pg_config --$_`); $_ => $value } qw(bindir pkglibdir sharedir);
 our $old_path = $dir{bindir} =~ s{/bin$}{}r;
@@ -45,19 +45,36 @@ sub installation
 # Return the version in the control file of this directory.
 sub version_of { return slurp_file("$_[0]/pg_quorum.control") =~ /^default_version = '(.*)'/m }
 
+# Return the releases that have been built, oldest first, each as [directory, version].
+sub built_releases
+{
+	my @releases = sort { version->parse("v$a->[1]") <=> version->parse("v$b->[1]") }
+	  map { [ $_, version_of($_) ] } grep { -e "$_/pg_quorum.so" } glob("$FindBin::RealBin/../../{,build/}released/*");
+	return @releases;
+}
+
 # Return the directory with the library, programs and SQL scripts of the last release, and its version.
 sub last_release
 {
-	my %directory = map { (version_of($_))[0] => $_ }
-	  grep { -x "$_/pg_quorum" } glob("$FindBin::RealBin/../../{,build/}released/*");
-	my ($version) = sort { version->parse("v$b") <=> version->parse("v$a") } keys %directory;
+	my $release = (built_releases())[-1];
 
-	plan skip_all => 'the last release was not built: make last-release, in a clone with its history' if !$version;
-	return ($directory{$version}, $version);
+	plan skip_all => 'the last release was not built: make released, in a clone with its history'
+	  if !$release || !-x "$release->[0]/pg_quorum";
+	return @$release;
+}
+
+# Return the releases before the last one, like built_releases().  They have no command.
+sub old_releases
+{
+	my @releases = built_releases();
+
+	pop @releases;
+	plan skip_all => 'the old releases were not built: make all-releases, in a clone with its history' if !@releases;
+	return @releases;
 }
 
 # Install the release in $released, or otherwise this build, below $root.  As with a package manager, running
-# processes keep the old files.
+# processes keep the old files.  A release whose programs were not built gets those of this build.
 sub install_package
 {
 	my ($root, $released) = @_;
@@ -68,8 +85,11 @@ sub install_package
 
 	for my $directory (keys %files)
 	{
+		my @own = grep { -e } glob(($released // $directory) . "/$files{$directory}");
+
 		unlink glob("$root$directory/$files{$directory}");
-		system_or_bail('cp', glob(($released // $directory) . "/$files{$directory}"), "$root$directory");
+		system_or_bail('cp', glob("$directory/$files{$directory}"), "$root$directory") if $directory eq $dir{bindir};
+		system_or_bail('cp', @own, "$root$directory") if @own;
 	}
 	return;
 }
@@ -102,6 +122,16 @@ sub start_writer
 	};
 }
 
+# Run this build's pg_quorum on a node's database.  Returns its exit code and all that it prints, as "CODE: TEXT".
+sub command_output
+{
+	my ($node, @arguments) = @_;
+
+	IPC::Run::run([ "$dir{bindir}/pg_quorum", @arguments, '-d', $node->connstr('postgres') ],
+		'<', \'', '>&', \my $printed, IPC::Run::timeout(240));
+	return ($? >> 8) . ": $printed";
+}
+
 sub replace_library
 {
 	my ($node, $path) = @_;
@@ -131,6 +161,27 @@ sub works
 	my @garbage = map { $cluster->ask($_, 'SELECT rejected_garbage FROM quorum.transport') } $cluster->nodes;
 	is_deeply(\@garbage, [ map { 0 } @garbage ], "$what: every node reads every message");
 	return $leader;
+}
+
+# Check that all views and argument-free functions available to pg_monitor can be queried without error.
+sub answers
+{
+	my ($cluster, $node, $what) = @_;
+	my @questions = split /\n/, $cluster->ask(
+		$node, q{
+		SELECT format('SELECT * FROM quorum.%I;', relname) FROM pg_class
+		WHERE relnamespace = 'quorum'::regnamespace AND relkind IN ('r', 'v') AND has_table_privilege('pg_monitor', oid, 'select')
+		UNION ALL
+		SELECT format('SELECT * FROM quorum.%I();', proname) FROM pg_proc
+		WHERE pronamespace = 'quorum'::regnamespace AND pronargs = pronargdefaults AND has_function_privilege('pg_monitor', oid, 'execute')
+			AND proname NOT IN ('transaction', 'clock')
+			-- these also need REPLICATION
+			AND proname NOT IN ('relation_files', 'wal_barrier', 'get_hidden_hba_rules', 'get_configuration')});
+
+	cmp_ok(scalar @questions, '>=', 20, "$what: views and functions on $node->{quorum_name}");
+	ok(defined $cluster->ask($node, "SET ROLE pg_monitor; @questions", timeout => 60), '... answer')
+	  or diag($cluster->{last_error});
+	return;
 }
 
 sub kill_leader

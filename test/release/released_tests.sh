@@ -12,9 +12,9 @@ tree=build/released-tests
 rm -rf $tree
 mkdir -p $tree
 git archive "$1" test sql expected | tar -x -C $tree
-shift
 tar -c --exclude='*.[od]' --ignore-failed-read Makefile control docs src build/drill/writer build/next/pg_quorum.so \
-	build/released build/older | tar -x -C $tree
+	"build/released/$1" build/older | tar -x -C $tree
+shift
 
 # shellcheck disable=SC2046
 [ $# -gt 0 ] || set -- $(printf '%s\n' $tree/test/t/*.pl | sed 's|.*/||; s|_.*||')

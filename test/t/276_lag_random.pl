@@ -6,7 +6,6 @@
 #   SEED=1         the seed of the faults and the load
 #   MINUTES=10     how long to inject random faults; the default is two fixed pairs of faults
 #   FIRST=20       begin with this episode of the seed
-#   OLD=n1         these members run release 1.5, and their reports are ignored; "all" checks that release's reports
 
 use QuorumSites;
 use QuorumTest;
@@ -16,7 +15,6 @@ use QuorumAlerts;
 use QuorumHttp;
 use QuorumLagReports;
 use QuorumLagTruth;
-use QuorumUpgrade qw($old_path installation replace_library);
 use Time::HiRes qw(sleep time);
 
 my $lease = 3;    # seconds
@@ -24,7 +22,6 @@ my $delay = 3;    # replay delay of the delayed standby, in seconds
 my $round_seconds = 0.2;
 my $quiet_seconds = 5;    # time allowed after a fault for the reports to become accurate
 my $seed = $ENV{SEED} // 1;
-my $released = $ENV{OLD} // '';
 
 # ---- the cluster ---------------------------------------------------------------------------
 
@@ -56,16 +53,6 @@ sub add_learner
 	return $node;
 }
 
-sub runs_release { my ($node) = @_; return $node != $witness && $released =~ /\b(?:all|$node->{quorum_name})\b/ }
-
-if ($released)
-{
-	my $library = first { -e } map { "$FindBin::RealBin/../../$_/2d19e6df/pg_quorum.so" } qw(released build/released);
-	my $root = installation('released', $library // die "release 1.5 was not built\n");
-
-	replace_library($_, "$root$old_path") for grep { runs_release($_) } $cluster->nodes;
-	$cluster->wait_for_followers(@voters);
-}
 $cluster->wait_until("$_->{quorum_name} has the table",
 	sub { $cluster->on_leader('SELECT pg_logical_emit_message(true, $$$$, $$$$)'); $truth->observe($_) })
   for $cluster->nodes;
@@ -137,9 +124,6 @@ sub compare
 		note_wrong('low', $report, "$value $unit instead of $least{$unit} or more")
 		  if defined $value && $value * ($report->{rounded} ? 1.1 : 1) < $least{$unit};
 		next if !$sound || $report->{is_limit} || ($is_delayed && $unit eq 'bytes');
-		next
-		  if !defined $value
-		  && (($is_delayed && runs_release($delayed)) || ($report->{source} eq 'status' && runs_release($leader)));
 		if (!defined $value) { note_wrong('unknown', $report, "no $unit") }
 		elsif ($value > $most{$unit} + ($is_delayed ? $delay : 0))
 		{
@@ -149,25 +133,12 @@ sub compare
 	return;
 }
 
-# Return true if this report of "pg_quorum status" may be based only on data from release 1.5.
-sub may_be_from_release
-{
-	my ($report) = @_;
-	my $member = first { $_->{quorum_name} eq $report->{member} } $cluster->nodes;
-
-	return
-		 $report->{source} eq 'status'
-	  && $released
-	  && $released ne 'all'
-	  && (runs_release($member) || !is_up($member));
-}
-
 # Write a row and check the reported lag.  Cheap sources are read on all members, expensive ones on one in turn.
 sub round
 {
 	my ($sound, @more) = @_;
 	my $began = time();
-	my @asked = grep { is_up($_) && (!runs_release($_) || $released eq 'all') } $cluster->nodes, $witness;
+	my @asked = grep { is_up($_) } $cluster->nodes, $witness;
 	my $chosen = $asked[ ++$rounds % @asked ];
 
 	push @more, \&QuorumLagReports::from_status_command if $rounds % 11 == 0;
@@ -183,7 +154,7 @@ sub round
 
 	# An overloaded machine can replace the leader without any fault.
 	$sound &&= find_leader() && $began - $term_changed_at > $quiet_seconds;
-	compare($_, $sound) for grep { $observed{ $_->{member} } && !may_be_from_release($_) } @reports;
+	compare($_, $sound) for grep { $observed{ $_->{member} } } @reports;
 	sleep(max(0, $began + $round_seconds - time()));
 	return $sound;
 }
@@ -355,7 +326,7 @@ for my $node ($cluster->nodes)
 $cluster->{kept} = {};
 $load = 20_000;
 check_sound_cluster();
-round(1, \&QuorumLagReports::from_check_command) while !$compared{check} && $rounds < 200 && !$released;
+round(1, \&QuorumLagReports::from_check_command) while !$compared{check} && $rounds < 200;
 
 my $until = time() + 60 * ($ENV{MINUTES} // 60);
 my $episode_count = ($ENV{FIRST} // 1) - 1;
@@ -382,7 +353,7 @@ note(sprintf 'figure: seed %s: %d episodes, %d rounds, %d commits, %d reports; t
 	$seed, $episode_count, $rounds, $truth->commit_count, List::Util::sum(values %compared), $largest_lag)
   if $ENV{MINUTES};
 cmp_ok($largest_lag, '>', 1, 'members have really been behind');
-cmp_ok(scalar keys %compared, '>=', $released ? 12 : 15, 'every kind of report was read')
+cmp_ok(scalar keys %compared, '>=', 15, 'every kind of report was read')
   or diag(join ', ', sort keys %compared);
 for my $claim (
 	[ low => 'no report is too low' ],

@@ -12,6 +12,7 @@
 #include "best_copy.h"
 #include "bin/host/member_config_files.h"
 #include "http/http_reason_texts.h"
+#include "member_release.h"
 
 /*
  * Return true if we can tell whether a learner is streaming: either it responded itself, or the
@@ -141,6 +142,7 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 	info->leads = member == survey->leader;
 	info->cut_off = member->cut_off;
 	info->reachable = member->reachable && !member->cut_off;
+	info->outdated = member_release_is_rejected(survey, member);
 	info->refuses = member->port_closed;
 	info->witness = member_is_witness(member);
 	info->out_of_sync = is_true(member_get_members_view_column(member, "left_out"));
@@ -156,7 +158,7 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 		 http_problem_kind_of_reason(reported) == HTTP_PROBLEM_KEPT_COMMITS))
 		info->own_reason = reported;
 
-	/* Older releases do not report this.  The SQLSTATE is the same as with hot_standby = off. */
+	/* No member may have reported this yet.  The SQLSTATE is the same as with hot_standby = off. */
 	if (info->own_reason == NULL && member->error != NULL &&
 		strstr(member->error, "not yet accepting connections") != NULL)
 		info->own_reason = PGQ_STARTING_TEXT;
@@ -176,7 +178,7 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 
 /*
  * Fill in which member would become the next leader, and why clients could not work there, if that
- * is the case.  Releases up to 1.2 do not report the name, so it defaults to "another member".
+ * is the case.  SQL objects up to 1.2 do not report the name, so it defaults to "another member".
  */
 static void
 fill_successor_health(const Survey *survey, HttpCluster *cluster)
@@ -261,8 +263,8 @@ could_others_have_leader(const Survey *survey)
  * Return true if there is evidence that a majority of the voters is down.  A server that rejects
  * our login, is starting, or takes no part in its cluster is running, and has a milder remedy.
  *
- * Before release 1.5, members exchanged no messages while they waited for an operator.  Now they
- * report missing voters instead of that wait, so "own_problem" tells whether silence means anything.
+ * Members that wait for an operator report missing voters instead of that wait, so "own_problem"
+ * tells whether silence means anything.
  */
 static bool
 is_majority_down(const Survey *survey, HttpProblemKind own_problem)

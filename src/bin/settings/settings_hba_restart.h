@@ -83,6 +83,8 @@ typedef struct RestartRequest
 
 extern bool restart_add_pending_members(RestartRequest *restart, const Survey *survey);
 
+extern bool restart_require_supported_releases(const Survey *survey);
+
 extern int	restart_start_and_wait(const CommonOptions *common, const Survey *survey,
 								   const RestartRequest *restart);
 

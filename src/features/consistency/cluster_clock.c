@@ -297,7 +297,7 @@ require_serving_leader(void)
 
 /*
  * Return the cluster time in microseconds since 1970.  Raises an ERROR if it is still unknown after
- * CLUSTER_TIME_WAIT_US, for example because members before release 1.3 do not report their clocks.
+ * CLUSTER_TIME_WAIT_US.
  */
 static uint64
 get_cluster_time_us(void)
@@ -312,8 +312,7 @@ get_cluster_time_us(void)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the cluster clock is not available yet"),
 					 errdetail("The leader is waiting for a majority of the members to report their system time."),
-					 errhint("Try again. If the error persists, start the members that are down, and "
-							 "check that every member runs pg_quorum 1.3 or later.")));
+					 errhint("Try again. If the error persists, start the members that are down.")));
 		require_serving_leader();
 		pgq_latch_sleep(1);
 	}

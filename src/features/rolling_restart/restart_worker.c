@@ -86,7 +86,7 @@ typedef struct Step
 /*
  * The column quorum.restart_steps.life stores the member's boot nonce from before its restart.  We
  * append this mark if the member accepted client connections then (Step.accepted_clients), so that
- * a worker on the next leader knows it too.  Release 1.2 ignores the mark.
+ * a worker on the next leader knows it too.
  */
 #define ACCEPTED_CLIENTS_MARK			"+"
 
@@ -660,8 +660,7 @@ advance_step(Step *step, const QuorumView *view)
 			wait_or_fail(step, "it has not received the request to restart");
 		}
 		else
-			wait_or_fail(step, "it did not restart: see its server log; a member with an older "
-							   "release of pg_quorum must be restarted manually");
+			wait_or_fail(step, "it did not restart: see its server log");
 	}
 	else if (PGQ_NONCE_SHOWS_FALLBACK(pgq_member_boot_nonce(member->member.id)))
 	{

@@ -460,8 +460,7 @@ pgq_rotate_to(PG_FUNCTION_ARGS)
  * (encryption_migration.c).  quorum.rotate() takes the others.
  *
  * Returns false, and does nothing, if the leader is configured for encryption already.  Raises an
- * error unless every node accepts the new secret, which proves that it runs release 1.4 or later.
- * Requires a superuser on the leader.
+ * error unless every node accepts the new secret.  Requires a superuser on the leader.
  */
 Datum
 pgq_encrypt(PG_FUNCTION_ARGS)
@@ -489,7 +488,7 @@ pgq_encrypt(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("not all members have accepted the new cluster secret"),
 				 errdetail("These members have not confirmed it: %s.", delivery.missing.data),
-				 errhint("Each member and witness must be running release 1.4 or later, and be able to replace its secret file.")));
+				 errhint("Each member and witness must be running, and be able to replace its secret file.")));
 	begin_rotation(value, role, &view);
 	(void) SPI_finish();
 	pgq_broadcast_mark_xact_changes_config();

@@ -20,7 +20,7 @@ pgq_host_log(const PgqReport *report)
 {
 	int			saved = errno;
 
-	ereport(LOG,
+	ereport(report->is_warning ? WARNING : LOG,
 			(errmsg("%s", report->message),
 			 report->detail[0] != '\0' ? errdetail("%s", report->detail) : 0,
 			 report->hint[0] != '\0' ? errhint("%s", report->hint) : 0));

@@ -19,6 +19,7 @@
 #include "commit/pages_ahead.h"
 #include "commit/replay_staleness.h"
 #include "core/quorum_members.h"
+#include "core/quorum_message.h"
 #include "core/quorum_walpos.h"
 #include "core/quorum_words.h"
 #include "feature_hooks.h"
@@ -495,8 +496,15 @@ const char *
 pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member, char *buffer)
 {
 	const char *unfit = quorum_member_unfit(member);
+	QuorumRelease release = (QuorumRelease) pgq_shared->member_releases[member - view->members];
 	char		when[64];
 
+	if (release == QUORUM_RELEASE_OUTDATED)
+		return PGQ_OUTDATED_TEXT;
+	if (release != QUORUM_RELEASE_SAME && member->member.pg_port == 0 && !member->space_low)
+		return release == QUORUM_RELEASE_PREVIOUS ?
+			PGQ_WITNESS_RELEASE_TEXT QUORUM_PREVIOUS_RELEASE :
+			PGQ_WITNESS_RELEASE_TEXT "later than " PGQ_VERSION;
 	if (view->paused_until != 0)
 		describe_pause(view, buffer);
 	if (member->heard && http_problem_kind_of_reason(member->reason) == HTTP_PROBLEM_KEPT_COMMITS)

@@ -4,8 +4,9 @@
  *
  * PostgreSQL authenticates a session only once.  A backend or walsender that is admitted by the
  * members' password, a proof or a ticket therefore records itself in shared memory.  The quorum
- * worker terminates it when the member that it names leaves the member set, and when a rotation
- * revokes the old credentials (rule K9).  Members then reconnect with the new ones.
+ * worker terminates it when the member that it names leaves the member set or turns out to run an
+ * outdated release, and when a rotation revokes the old credentials (rule K9).  Members then
+ * reconnect with the new ones.
  *
  * A session records itself before its credentials are checked for the last time, and the worker
  * scans the records after the credentials have changed.  No login can thus escape both.  All shared
@@ -26,6 +27,7 @@
 #include "base/conninfo.h"
 #include "base/guc.h"
 #include "core/quorum_members.h"
+#include "core/quorum_message.h"
 #include "revocation.h"
 
 /* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
@@ -50,9 +52,19 @@ forget_session(int code pg_attribute_unused(), Datum arg pg_attribute_unused())
 	pg_atomic_write_u64(&shared->sessions[pgq_my_proc_number()], 0);
 }
 
+static bool
+is_accepted_member(const QuorumView *view, QuorumNodeId id)
+{
+	const QuorumMemberView *member = quorum_view_find(view, id);
+
+	return member != NULL &&
+		pgq_shared->member_releases[member - view->members] != QUORUM_RELEASE_OUTDATED;
+}
+
 /*
  * Record that this session relies on the cluster's credentials and, unless it is QUORUM_NO_NODE, on
- * the membership of "member".  Returns true if that node is a member.  Called during the login.
+ * the membership of "member".  Returns true if that node is a member, and is not outdated.  Called
+ * during the login.
  */
 bool
 pgq_revocation_track_session(QuorumNodeId member)
@@ -63,7 +75,7 @@ pgq_revocation_track_session(QuorumNodeId member)
 							   (uint64) member << 32 | (uint32) MyProcPid) == 0)
 		before_shmem_exit(forget_session, 0);
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	is_member = quorum_view_find(&pgq_shared->view, member) != NULL;
+	is_member = is_accepted_member(&pgq_shared->view, member);
 	LWLockRelease(pgq_shared->lock);
 	return is_member;
 }
@@ -124,7 +136,7 @@ pgq_revocation_pending_requester(void)
 	return (pid_t) pg_atomic_read_u32(&shared->requester);
 }
 
-/* Terminate the recorded sessions of the nodes that "view" lacks, or all of them if it is NULL. */
+/* Terminate the recorded sessions of the nodes that "view" does not accept; all if it is NULL. */
 static void
 terminate_sessions(const QuorumView *view, pid_t spared)
 {
@@ -138,7 +150,7 @@ terminate_sessions(const QuorumView *view, pid_t spared)
 		pid_t		pid = (pid_t) (uint32) session;
 
 		if (pid == 0 || pid == spared ||
-			(view != NULL && (member == QUORUM_NO_NODE || quorum_view_find(view, member) != NULL)))
+			(view != NULL && (member == QUORUM_NO_NODE || is_accepted_member(view, member))))
 			continue;
 		(void) pg_atomic_compare_exchange_u64(&shared->sessions[i], &session, 0);
 		(void) kill(-pid, SIGTERM); /* the process group, as in pg_terminate_backend() */
@@ -148,7 +160,7 @@ terminate_sessions(const QuorumView *view, pid_t spared)
 		ereport(LOG,
 				(errmsg_plural("quorum: terminating %d connection, because %s",
 							   "quorum: terminating %d connections, because %s", count, count,
-							   view != NULL ? "a member was removed" :
+							   view != NULL ? "a member was removed or is outdated" :
 							   "the old credentials were revoked")));
 }
 
@@ -163,7 +175,7 @@ pgq_revocation_terminate_all(pid_t requester)
 	pg_atomic_write_u32(&shared->requester, 0);
 }
 
-/* Terminate the sessions of removed members.  Called in the quorum worker. */
+/* Terminate the sessions of removed and outdated members.  Called in the quorum worker. */
 void
 pgq_revocation_terminate_removed(const QuorumView *view)
 {

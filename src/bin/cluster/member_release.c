@@ -1,0 +1,131 @@
+/*
+ * member_release.c
+ *	  Find out which release of pg_quorum each member runs.
+ *
+ * A release works with the previous one, and rejects all older ones (quorum_message.h).  A server
+ * that answers queries names its release itself.  For a witness and for a rejected member, we use
+ * what the other members report as its reason in quorum.members.  A leader of the previous release
+ * may accept a member that its upgraded standbys reject, so the reports of all members count.
+ */
+#include "member_release.h"
+
+#include "core/quorum_message.h"
+#include "http/http_reason_texts.h"
+
+static const char release_sql[] =
+"SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1) AS release";
+
+/* Return what follows "words" in a reason that any member reports for "member", or NULL. */
+static const char *
+find_in_reported_reasons(const Survey *survey, const Member *member, const char *words)
+{
+	for (int i = 0; i < survey->count; i++)
+	{
+		const char *reason = endpoint_members_field(survey->members[i].endpoint, member->name,
+													"reason");
+		const char *found = reason != NULL ? strstr(reason, words) : NULL;
+
+		if (found != NULL)
+			return found + strlen(words);
+	}
+	return NULL;
+}
+
+/*
+ * Return true if another member rejects this one because its release is too old.  Sends no query.
+ */
+bool
+member_release_is_rejected(const Survey *survey, const Member *member)
+{
+	return find_in_reported_reasons(survey, member, PGQ_OUTDATED_TEXT) != NULL;
+}
+
+/* Return our connection to the member, or NULL if there is none that may query its release. */
+static PGconn *
+conn_for_release(const Member *member)
+{
+	return is_true(member_get_status_view_column(member, "shows_release")) ?
+		member->endpoint->conn : NULL;
+}
+
+/* Return the release that the member's answer to release_sql, or else another member, names. */
+static const char *
+get_release(const Survey *survey, const Member *member, const PGresult *answer)
+{
+	return member->endpoint != NULL ? result_field(answer, 0, "release") :
+		find_in_reported_reasons(survey, member, PGQ_WITNESS_RELEASE_TEXT);
+}
+
+/*
+ * Return the member's release, such as "2.0", or NULL if it is unknown.  The members name a
+ * witness's release only if it differs from their own.
+ */
+const char *
+member_release_query(const Survey *survey, const Member *member)
+{
+	PGconn	   *conn = conn_for_release(member);
+
+	return get_release(survey, member, conn == NULL ? NULL :
+					   query(conn, release_sql, 0, NULL, survey->spec->timeout_ms, NULL, NULL));
+}
+
+static bool
+is_too_old(const char *release)
+{
+	return release != NULL && strverscmp(release, QUORUM_PREVIOUS_RELEASE) < 0;
+}
+
+/*
+ * Print an error and return false if the member, which may be NULL, is known to run a release that
+ * cannot work with this one.
+ */
+bool
+member_release_require_supported(const Survey *survey, const Member *member)
+{
+	HttpProblem problem;
+	char		advice[HTTP_PROBLEM_SIZE];
+
+	if (member == NULL || !(member_release_is_rejected(survey, member) ||
+							is_too_old(member_release_query(survey, member))))
+		return true;
+	http_problem_init(&problem, HTTP_PROBLEM_OUTDATED, member->name, NULL);
+	return refuse("%s", http_problem_advice(&problem, advice), problem.text);
+}
+
+/*
+ * Query the members' releases, and add those that differ from this program's to the survey's
+ * problems.  Only a release that is too old degrades the cluster: the others are normal during an
+ * upgrade, and get one note.
+ */
+void
+member_release_add_problems(Survey *survey)
+{
+	PQExpBuffer others = createPQExpBuffer();
+	PGconn	   *conns[MEMBERS_MAX] = {NULL};
+	PGresult   *answers[MEMBERS_MAX];
+	QueryTiming ignored[MEMBERS_MAX];
+
+	for (int i = 0; i < survey->count; i++)
+		conns[i] = conn_for_release(&survey->members[i]);
+	query_in_parallel(conns, survey->count, release_sql, survey->spec->timeout_ms, answers,
+					  ignored);
+	for (int i = 0; i < survey->count; i++)
+	{
+		Member	   *member = &survey->members[i];
+		const char *release = get_release(survey, member, answers[i]);
+
+		if (release == NULL || strcmp(release, PGQ_VERSION) == 0)
+			continue;
+		member->other_release = release;
+		if (!is_too_old(release))
+			appendPQExpBuffer(others, "%s%s (%s)", others->len > 0 ? ", " : "", member->name, release);
+		else if (member->problem == NULL)
+			member->problem = http_report_add(&survey->health, HTTP_PROBLEM_OUTDATED, member->name,
+											  NULL);
+	}
+	if (others->len > 0)
+		http_report_add(&survey->health, HTTP_PROBLEM_OTHER_RELEASE, NULL, others->data);
+	if (survey->code == EXIT_FINE && survey->health.health != HTTP_HEALTHY)
+		survey->code = EXIT_DEGRADED;
+	destroyPQExpBuffer(others);
+}
