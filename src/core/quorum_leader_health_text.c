@@ -5,7 +5,7 @@
  * Some problems are visible only to the leader, such as a failing WAL archive or a standby that
  * does not stream.  While there is one, the leader repeats its text in a status message, so that
  * every member reports the same cluster health.  The text is only displayed; no decision depends on
- * it.  Releases up to 1.3 accept the message and ignore the text.
+ * it.
  */
 #include "quorum_internal.h"
 

@@ -35,7 +35,7 @@ quorum_read_obstacle(const QuorumView *view, const QuorumMemberView *member)
 	if (member->read_obstacle != QUORUM_READS_FIT)
 		return (QuorumReadObstacle) member->read_obstacle;
 
-	/* Releases up to 1.3 neither report nor pass on an obstacle, but these facts. */
+	/* These facts can be newer than the member's report. */
 	if (view->role == QUORUM_ROLE_LEADER && member->stream_term != view->term)
 		return QUORUM_READS_NOT_STREAMING;
 	return member->late || member->data_age_us != 0 ? QUORUM_READS_DELAYED : QUORUM_READS_FIT;

@@ -35,8 +35,8 @@ typedef enum QuorumResignReason
 	QUORUM_RESIGN_HANDED_OVER = 10,	/* switchover; the successor has all of the leader's WAL */
 
 	/*
-	 * Older releases would reject the following values, so compatible_resign_reason() maps them to
-	 * one of the above before they are sent.
+	 * The message format has only the values above, so compatible_resign_reason() maps the
+	 * following ones to them before they are sent.
 	 */
 	QUORUM_RESIGN_POSTMASTER_HANGS = 11,
 	QUORUM_RESIGN_SAME_TERM = 12,

@@ -109,8 +109,8 @@ quorum_record_unusable_leader_resigned(QuorumNode *node, int prior_failures)
 }
 
 /*
- * Map a resignation reason to one that all releases know.  Releases up to 1.2 reject a message with
- * an unknown reason.
+ * Map a resignation reason to one that the message format has.  A receiver drops a message with any
+ * other reason, and would wait for the lease to end.
  */
 static QuorumResignReason
 compatible_resign_reason(QuorumResignReason resign)

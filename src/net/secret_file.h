@@ -6,9 +6,9 @@
  * that is still accepted.  White space around a secret is ignored.
  *
  * Editors, particularly on Windows, may add a byte order mark or quotes, or save the file as
- * UTF-16.  Release 1.0 treats those bytes as part of the secret, and an existing cluster may have
- * such a file on every node.  We therefore authenticate outgoing connections with the exact bytes
- * of the file, but accept any of these encoding variants of the same secret from a peer.
+ * UTF-16.  Those bytes count as part of the secret, and an existing cluster may have such a file on
+ * every node.  We therefore authenticate outgoing connections with the exact bytes of the file, but
+ * accept any of these encoding variants of the same secret from a peer.
  *
  * A format 2 secret or a witness key (see secret_keys.c) has no such history.  It is converted to
  * its plain form when the file is read, and has no variants.

@@ -72,7 +72,7 @@ pgq_transport_rotation_step(const char *line)
 
 /*
  * Reconnect to a peer with TLS if our connection is in clear text.  With a format 1 secret, only
- * the next connection uses TLS, so a peer of an older release is reachable again after it fails.
+ * the next connection uses TLS, so a peer that refuses TLS is reachable again after it fails.
  */
 void
 pgq_transport_require_tls(QuorumNodeId id)

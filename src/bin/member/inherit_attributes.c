@@ -19,7 +19,7 @@ strdup_or_null(const char *text)
 /*
  * Return true if this learner is due to become a voter automatically.  That happens after an
  * operator has forced a member to become leader without a majority: the other former voters are
- * then learners at first.  Returns false with older pg_quorum versions, which do not report this.
+ * then learners at first.  Returns false with old SQL objects, which do not report this.
  */
 static bool
 is_future_voter(const Survey *survey, const Member *member)

@@ -162,7 +162,7 @@ warn_hidden_rule(const Survey *survey, PGresult *const *findings, int member, in
 /*
  * Warn about each cluster-wide rule that an earlier line hides completely, and about "reject" rules
  * that it hides in part if the change added one of the two.  A member that cannot run the query,
- * for example one of release 1.3, is skipped.
+ * for example one with the SQL objects of 1.3, is skipped.
  */
 static void
 warn_hidden_rules(const Survey *survey, const MemberValues *states, const HbaChange *change)

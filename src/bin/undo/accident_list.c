@@ -212,7 +212,7 @@ print_accident(const PGresult *result, int row, PGconn *conn, PGconn *db_conn,
 /*
  * Print the time range that the list of destructive changes covers; "nothing" is true if the list
  * was empty.  Warns and returns false if the range ends before the present or is unknown.  A member
- * that runs pg_quorum 1.2 does not report the range.
+ * with the SQL objects of 1.2 does not report the range.
  */
 static bool
 print_covered_range(const Undo *undo, PGconn *conn, bool nothing)

@@ -7,11 +7,11 @@
  * it, so PostgreSQL's own transaction status is correct.  If the record was lost in a failover, so
  * was the commit record, which would have followed it (rule Q5).
  *
- * Members of release 1.3 must be able to read our tokens, which leaves no room for a checksum
- * field.  But every LSN within the record is an equally good position, so we choose the one that
- * makes the sum of all fields a multiple of CHECK_MODULUS.  That detects any one wrong digit, and a
- * transposition of adjacent digits.  Fixed field widths detect missing and extra digits.  The XID
- * is padded with zeros, which distinguishes these tokens from the unchecked ones of release 1.3.
+ * The format of a token has no checksum field.  But every LSN within the record is an equally good
+ * position, so we choose the one that makes the sum of all fields a multiple of CHECK_MODULUS.
+ * That detects any one wrong digit, and a transposition of adjacent digits.  Fixed field widths
+ * detect missing and extra digits.  The XID is padded with zeros, which distinguishes these tokens
+ * from the unchecked ones of release 1.3.
  *
  * The SQL functions run in backends.  quorum.outcome() works on any member.
  */

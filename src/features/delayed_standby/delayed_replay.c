@@ -64,7 +64,7 @@
 
 /*
  * How long to wait, after first contact with the leader, for it to send the cluster time (the
- * median of the voters' clocks).  Leaders before release 1.3 never send it.
+ * median of the voters' clocks).
  */
 #define CLUSTER_TIME_WAIT_US	UINT64CONST(10000000)
 #define CLOCK_SKEW_UNIT_US		INT64CONST(10000000)	/* clock skew is rounded down to a multiple

@@ -91,7 +91,7 @@ extern PGDLLEXPORT void pgq_prewarm_main(Datum arg);
 typedef enum PgqPrewarmRecordKind
 {
 	PGQ_PREWARM_RECORD_COUNTERS,	/* of all relations */
-	PGQ_PREWARM_RECORD_COUNTER_CHANGES,	/* of the changed ones; release 1.3 ignores it */
+	PGQ_PREWARM_RECORD_COUNTER_CHANGES,	/* vacuum counters of changed relations */
 	PGQ_PREWARM_RECORD_PAGES
 } PgqPrewarmRecordKind;
 

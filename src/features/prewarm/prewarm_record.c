@@ -2,10 +2,10 @@
  * prewarm_record.c
  *	  WAL records that carry page lists and statistics counters.
  *
- * These are XLOG_NOOP records whose payload starts with a magic string.  Plain PostgreSQL, releases
- * before 1.3 and archive recovery ignore them.  They only affect performance, so an error while
- * replaying one must not end recovery.  A crash cannot be caught and would repeat at every start,
- * so with quorum.transfer_stats = off a standby does not decode them at all.
+ * These are XLOG_NOOP records whose payload starts with a magic string.  Plain PostgreSQL and
+ * archive recovery ignore them.  They only affect performance, so an error while replaying one must
+ * not end recovery.  A crash cannot be caught and would repeat at every start, so with
+ * quorum.transfer_stats = off a standby does not decode them at all.
  */
 #include "postgres.h"
 

@@ -275,8 +275,7 @@ find_successor(const QuorumView *view, const char *name)
 
 /*
  * Return true if the member has replayed the WAL record, ending at LSN "list", that lists our
- * cached pages, and is no longer reading those pages.  A member with an older release ignores the
- * record, and so counts as finished as soon as it has replayed it.
+ * cached pages, and is no longer reading those pages.
  */
 static bool
 has_finished_prewarm(const QuorumMemberView *member, XLogRecPtr list)

@@ -445,7 +445,7 @@ pgq_proxy_recheck_accepted_session(void)
 	if (superuser_arg(GetSessionUserId()))
 		pgq_proxy_reject_forwarded_session("The role of the session has become a superuser.");
 
-	/* The proxy may have outdated settings, or run release 1.3 (rule J14). */
+	/* The proxy may have outdated settings (rule J14). */
 	pgq_proxy_read_profile(MyProcPort->user_name, MyProcPort->database_name, &profile);
 	if (!pgq_proxy_is_allowed(&profile))
 		ereport(FATAL,

@@ -731,7 +731,7 @@ finish_startup_without_database(const PgqLoginProfile *profile)
 	disable_timeout(STATEMENT_TIMEOUT, false);	/* implements authentication_timeout */
 	ClientAuthInProgress = false;
 	if (!OidIsValid(profile->role))
-		return;					/* a new role, and a leader of release 1.3 */
+		return;					/* a new role, and a leader that did not answer */
 	MyProc->roleId = profile->role;
 	SetSessionAuthorization(profile->role, false);
 	MyDatabaseId = profile->database;

@@ -8,8 +8,8 @@
  * reverts the change (canary_apply.c) before the broadcast record distributes it.  If the test
  * fails, the transaction aborts and no other member ever sees the change.
  *
- * The canary is a standby if possible, otherwise the leader itself.  A member is skipped if it runs
- * a release before 1.3, does not respond, or is not affected by the change.  If the connection to
+ * The canary is a standby if possible, otherwise the leader itself.  A member is skipped if it has
+ * SQL objects before 1.3, does not respond, or is not affected by the change.  If the connection to
  * the canary is lost during the test, the change may have crashed it, so the test fails and no
  * other member is tried.
  *

@@ -186,7 +186,7 @@ pgq_delivery_send_if_requested(const QuorumView *view)
 									pgq_transport_rotation_step(delivery.line), true});
 			continue;
 		}
-		/* Reconnect only once for each request: a node of an older release always refuses TLS. */
+		/* Reconnect only once for each request, because a node may keep refusing TLS. */
 		if (request.id != previous_id)
 			pgq_transport_require_tls(node);
 		pgq_transport_deliver(node, &delivery);

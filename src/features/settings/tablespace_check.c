@@ -4,8 +4,8 @@
  *
  * The WAL record names a directory, which each standby must own or be able to create (hazard H105).
  * The leader's backend asks the other members before it executes the statement.  A member is
- * skipped if it does not answer, or if its library or its SQL objects are older than release 1.6.
- * If its replay then cannot use the directory, it waits (redo_tablespace.c).
+ * skipped if it does not answer, or if its SQL objects are older than release 1.6.  If its replay
+ * then cannot use the directory, it waits (redo_tablespace.c).
  */
 #include "postgres.h"
 

@@ -25,8 +25,8 @@
 /*
  * Session options that keep the remote server's defaults, including those of the database and role,
  * from terminating or delaying our sessions.  search_path is not set here because a login trigger
- * may need it in a forwarded session, or on a release up to 1.8.  Code that sends SQL clears it
- * first, as PostgreSQL's client programs do.
+ * may need it in a forwarded session.  Code that sends SQL clears it first, as PostgreSQL's client
+ * programs do.
  */
 #define SESSION_SETTINGS \
 	"-c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0" \

@@ -477,8 +477,8 @@ assign_lease_duration(const char *value, void *extra)
 }
 
 /*
- * GUC show hook for quorum.lease_duration.  Always shows a time, also for "auto".  Members
- * compare this value, and those that run release 1.1 do not understand "auto".
+ * GUC show hook for quorum.lease_duration.  Always shows a time, also for "auto", because members
+ * compare this value.
  */
 static const char *
 show_lease_duration(void)

@@ -19,9 +19,8 @@
  * afterwards.
  *
  * A delayed standby processes each record twice: when it receives the WAL, and hours later when it
- * replays it (see delayed_standby/apply_broadcast_on_receipt.c).  Releases before 1.2 ignore the
- * record.  Each leader therefore repeats the last payload once, for members whose library has been
- * upgraded since.
+ * replays it (see delayed_standby/apply_broadcast_on_receipt.c).  Each leader repeats the last
+ * payload once, for members that have lost it, or that replayed it with a release before 1.2.
  *
  * A payload stays in shared memory until it is in the file.  After any failure, a background worker
  * saves and applies it again.  Replay passes no checkpoint while a payload is unsaved, because a

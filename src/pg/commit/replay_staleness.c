@@ -64,7 +64,7 @@ data_time_at_lsn(TimeLineID tli, XLogRecPtr lsn)
 
 /*
  * If there is a new leader, discard the previous leader's (time, LSN) samples.  Called when the
- * current leader sends no samples that would replace them, as is the case with release 1.2.
+ * current leader sends no samples that would replace them, as in its first heartbeat.
  */
 static void
 discard_old_term_samples(const QuorumView *view)

@@ -176,7 +176,7 @@ pgq_fallback_record_step_done(const PgqRestartStep *step)
  * fails, whenever it happens.  Called after cluster-wide settings were written.
  *
  * Unlike in a rolling restart, the server has no time limit for becoming healthy.  We store "no
- * limit" as INT_MAX, because release 1.2 would read 0 as an immediate timeout.
+ * limit" as INT_MAX.
  */
 void
 pgq_fallback_save_settings_for_next_start(void)

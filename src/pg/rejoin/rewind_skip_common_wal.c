@@ -33,8 +33,8 @@
 
 /*
  * Protect the local segments before the fork point from pg_rewind, and add an option to the
- * source's connection string that makes the leader omit them.  Leaders of releases up to 1.3 ignore
- * the option.  If a link cannot be created, the option is not added, and pg_rewind copies all WAL.
+ * source's connection string that makes the leader omit them.  If a link cannot be created, the
+ * option is not added, and pg_rewind copies all WAL.
  */
 void
 pgq_rewind_save_and_exclude_common_wal(const PgqJournal *journal, PgqSource *source)

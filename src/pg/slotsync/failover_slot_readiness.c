@@ -8,7 +8,7 @@
  * that has all slots (rules T8, E14).
  *
  * Names suffice, because the state of the slots is in the WAL, which the successor of a switchover
- * replays completely (see slot_logger.c).  Release 1.3 computes the same number.
+ * replays completely (see slot_logger.c).
  *
  * These functions run in the quorum worker and in backends, and take ReplicationSlotControlLock in
  * shared mode.
@@ -223,9 +223,9 @@ update_failover_flag(ReplicationSlot *slot)
 #endif
 
 /*
- * Enable failover for all eligible logical slots.  Standbys of release 1.3 copy only such slots.
- * Does nothing if quorum.keep_logical_slots is off, or before PostgreSQL 17.  Called by the quorum
- * worker on the leader.
+ * Enable failover for all eligible logical slots.  A former leader recognizes the slots that the
+ * standbys copy by that flag.  Does nothing if quorum.keep_logical_slots is off, or before
+ * PostgreSQL 17.  Called by the quorum worker on the leader.
  */
 void
 pgq_enable_failover_on_all_logical_slots(void)

@@ -16,8 +16,8 @@
  * complete.  Such a slot is therefore marked only when the subscriber tries to stream from it.
  *
  * The list is text with one line for each slot: MARK_PRESENT or MARK_LOST, then the name.  The slot
- * of a copy that has ended has a second line with MARK_ENDED (slot_wait.c), which releases before
- * 1.7 ignore.  On the leader, the slot logger and backends change the list under an LWLock.
+ * of a copy that has ended has a second line with MARK_ENDED (slot_wait.c).  On the leader, the
+ * slot logger and backends change the list under an LWLock.
  */
 #include "postgres.h"
 

@@ -8,8 +8,7 @@
  * Standbys retain the WAL after that point, and the next leader archives it (see
  * archive_status_at_promotion.c; rules B1, B2).
  *
- * The record is an XLOG_NOOP with our own payload, so PostgreSQL without this library, and release
- * 1.0 of it, simply ignore it.
+ * The record is an XLOG_NOOP with our own payload, so PostgreSQL without this library ignores it.
  *
  * The recorded progress may be outdated, but never overstates what is archived.  At worst a file is
  * archived a second time.
@@ -209,8 +208,8 @@ has_space_to_retain_wal(const PgqArchiveProgress *archived)
  * or PG_UINT64_MAX if it need not retain any.
  *
  * Nothing is retained in these cases:
- * - The leader does not report its archiving progress, because it runs release 1.0 or does not
- *   archive.  We would never learn that the WAL can be released.
+ * - The leader does not report its archiving progress, because it does not archive.  We would never
+ *   learn that the WAL can be released.
  * - Disk space is low.  This member must be able to take over from a leader whose disk is full
  *   (rule G3).
  * - archive_mode = always.  PostgreSQL itself then retains what the local archiver has not
