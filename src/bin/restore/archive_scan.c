@@ -568,13 +568,36 @@ is_replayed_copy_damaged(Archive *archive, uint64 first, const char *name)
 }
 
 /*
+ * Scan the WAL from a few segments before "segment", which is enough to find the last commit, but
+ * not from before "oldest".  Returns the segment at which the scan began.
+ *
+ * PostgreSQL reads a number of records ahead of replay, and these can span many segments that are
+ * nearly empty.  If neither replay nor the scan has met the end of the backup, we scan all WAL.
+ */
+static uint64
+scan_last_segments(Archive *archive, uint64 oldest, uint64 segment)
+{
+	uint64		first = segment - Min(segment - oldest, BATCH_SEGMENTS);
+	const ArchiveScanResult before = *archive->found;
+
+	archive->history_index = 0;
+	scan_segments(archive, first);
+	if (archive->backup_end_seen || first == oldest)
+		return first;
+	*archive->found = before;
+	archive->history_index = 0;
+	archive->last_record_lsn = 0;
+	scan_segments(archive, oldest);
+	return oldest;
+}
+
+/*
  * Check whether the point where a recovery without a target ran out of WAL is really the end of the
  * archive.  Fills in *found; fails like archive_predict_recovery_end().
  *
  * "name" is the segment that restore_command could not fetch, or NULL to check the first segment
  * that the backup needs.  If already_replayed is true, "name" was fetched and recovery ended in or
  * after it; last_missing is then the last segment that restore_command could not fetch, or NULL.
- * The scan starts only a few segments before "name", which is enough to find the last commit.
  */
 bool
 archive_verify_end_of_wal(const char *directory, const char *restore_command,
@@ -598,9 +621,7 @@ archive_verify_end_of_wal(const char *directory, const char *restore_command,
 		archive_fetch_segment(&archive, segment);
 	if (opened && !found->segment_available && !archive.failed)
 	{
-		first = segment - Min(segment - first, BATCH_SEGMENTS);
-		archive.history_index = 0;
-		scan_segments(&archive, first);
+		first = scan_last_segments(&archive, first, segment);
 		found->timeline = archive.history[archive.history_index].timeline;
 		found->consistent = is_consistent_at(&archive, found->end_lsn);
 		found->target_reached = true;
