@@ -6,6 +6,7 @@
  * which forward each event to the features that need it.  Events for which PostgreSQL has a hook
  * are dispatched in hooks.c, and initialization is in pg_quorum.c.
  */
+#include "check/check.h"
 #include "feature_hooks.h"
 
 #include "broadcast/broadcast.h"
@@ -185,13 +186,14 @@ pgq_features_apply_broadcast(const char *payload, const char *previous_payload, 
 }
 
 /*
- * Notify features that a server restored from a backup has bootstrapped a new cluster.  Called in
- * the transaction of quorum.bootstrap().
+ * Notify features that this server has bootstrapped a new cluster.  Called in the transaction of
+ * quorum.bootstrap().
  */
 void
-pgq_features_after_restored_bootstrap(void)
+pgq_features_after_bootstrap(void)
 {
-	pgq_settings_keep_local_archive_and_pooler();
+	pgq_settings_adopt_inherited();
+	pgq_check_warn_about_archive_settings();
 }
 
 /*

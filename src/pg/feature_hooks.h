@@ -43,7 +43,7 @@ extern void pgq_features_deliver_secret(const QuorumView *view);
 extern bool pgq_features_store_delivered_secret(const char *line);
 extern void pgq_features_on_secret_receipt(QuorumNodeId from, const PgqReceipt *receipt);
 
-extern void pgq_features_after_restored_bootstrap(void);
+extern void pgq_features_after_bootstrap(void);
 
 extern void pgq_features_init_shmem_from_broadcast(const List *items);
 

@@ -66,6 +66,27 @@ int gettimeofday(struct timeval *restrict now, void *restrict zone)
 C
 }
 
+# Return C code that makes the next promotion of a server last longer, once the file "slow_promotion" is in its data
+# directory.  The promotion removes that file.
+sub slow_promotion_code
+{
+	my ($ms) = @_;
+
+	return <<"C";
+#include <fcntl.h>
+#include <string.h>
+#include <unistd.h>
+int unlink(const char *path)
+{
+	if (strcmp(path, "standby.signal") == 0 && unlinkat(AT_FDCWD, "slow_promotion", 0) == 0)
+		usleep($ms * 1000);
+	return unlinkat(AT_FDCWD, path, 0);
+}
+C
+}
+
+sub slow_promotion { my ($ms) = @_; return library('slow_promotion', slow_promotion_code($ms)) }
+
 # Blocks pg_basebackup when it creates its fifth file, until a signal ends it.
 sub blocked_base_backup
 {

@@ -4,11 +4,12 @@
 
 use QuorumTest;
 use IO::Socket::INET;
+use QuorumPreload;
 use QuorumRecipes;
 use QuorumSlowClock;
 use QuorumStrict admit => ['host postgres app 127.0.0.1/32 trust'];
 
-my $clock = QuorumSlowClock->new;
+my $clock = QuorumSlowClock->new(QuorumPreload::slow_promotion_code(500));
 my $cluster = do { local $ENV{LD_PRELOAD} = $clock->library; QuorumCluster->new('rest', nodes => 3) };
 my $everywhere = QuorumRecipes::uri($cluster->leader, '--format=libpq');
 $cluster->ask($cluster->leader, $_) for 'CREATE TABLE t (id int)', 'CREATE ROLE app LOGIN';
@@ -131,14 +132,14 @@ my $rows = $report->ask('BEGIN; SELECT count(*) FROM t');
 $cluster->ask($old, 'BEGIN; LOCK t; INSERT INTO t VALUES (3); COMMIT');
 $cluster->wait_until('replay waits for the query',
 	sub { $cluster->on($reporting, 'SELECT count(*) FROM pg_locks WHERE NOT granted') });
-$target->append_conf('postgresql.conf', q{recovery_end_command = 'sleep 0.5'});
-$cluster->reload($target);
+append_to_file($target->data_dir . '/slow_promotion', '');
 $clock->slow;
 $cluster->ask($old, "SELECT quorum.switchover('$target->{quorum_name}')", timeout => 30);
 $cluster->wait_for_leader(not => $old);
 is( $report->ask('SELECT count(*) FROM t; COMMIT'),
 	$rows // 'the first count',
 	'a query on the other standby survives a switchover');
+ok(!-e $target->data_dir . '/slow_promotion', '... with a slow promotion');
 leads_next($old);
 
 # A transaction that never ends must be terminated, and none of its statements may succeed after the handover.

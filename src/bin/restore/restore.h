@@ -7,6 +7,7 @@
 
 #include "archive_scan.h"
 #include "bin/host/setup.h"
+#include "net/forming_marker.h"
 
 /*
  * Marker file in the data directory for a restore that has started but not finished.
@@ -15,7 +16,7 @@
  * settings as they were before we changed them (a later run may request a different target),
  * restore_command, and the original max_logical_replication_workers.
  */
-#define RESTORE_MARKER_FILE "pg_quorum.restoring"
+#define RESTORE_MARKER_FILE PGQ_RESTORING_MARKER_FILE
 
 #define AUTO_CONF "postgresql.auto.conf"
 
@@ -100,7 +101,6 @@ extern bool restore_override_cluster_settings(const Restore *restore);
 
 extern bool restore_find_extension_database(Restore *restore);
 
-extern void restore_remove_overridden_broadcast_items(const Restore *restore,
-													  const Settings *overrides);
+extern void restore_release_target_config(const Restore *restore, const Settings *overrides);
 
 #endif							/* PGQ_RESTORE_H */

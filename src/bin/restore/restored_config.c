@@ -3,16 +3,17 @@
  *	  Adjust the configuration that a restored server inherits from the original cluster.
  *
  * The backup contains the original's cluster-wide settings, both in tables and in BROADCAST_FILE.
- * Once the server is a member, it applies that file at every start, but only a leader can correct
- * the tables (see isolate_from_original.c).  We therefore remove overridden settings from the file
- * before the bootstrap.  Otherwise a restart in between could, for example, make this server write
- * into the original's archive.
+ * Recovery brings both to the state of the target.  The server applies that file when we restart
+ * it, but only a leader can correct the tables (see isolate_from_original.c).  We therefore remove
+ * overridden settings from the file first.  Otherwise this server could, for example, write into
+ * the original's archive.
  *
  * We also correct listen_addresses, since this host may not have the addresses of the original one.
  */
 #include "postgres_fe.h"
 
 #include <errno.h>
+#include <sys/stat.h>
 
 #include "restore.h"
 #include "shared/local_address.h"
@@ -23,6 +24,7 @@
  * format of src/pg/broadcast/payload.c.
  */
 #define BROADCAST_FILE	"pg_logical/quorum_settings"
+#define EMPTY_BROADCAST	"\n0/0\n"
 #define DATABASE_ENTRY	"\t(database)\t"
 
 /*
@@ -48,15 +50,17 @@ is_overridden_entry(const char *line, const Settings *overrides)
 }
 
 /*
- * Remove the entries that conflict with "overrides" from BROADCAST_FILE, so that the server does
- * not apply them.  Must be called before the server becomes a member.
+ * Have the server apply the cluster-wide configuration of the recovery target at its next start,
+ * except for the entries that conflict with "overrides".
+ *
+ * If the cluster had no such configuration yet, an empty one is applied.  A pg_hba.conf outside the
+ * data directory may have rules that were added after the target.
  */
 void
-restore_remove_overridden_broadcast_items(const Restore *restore, const Settings *overrides)
+restore_release_target_config(const Restore *restore, const Settings *overrides)
 {
 	char	   *payload = file_read_text_if_exists(restore_path(restore, BROADCAST_FILE));
 	PQExpBuffer kept = createPQExpBuffer();
-	size_t		length = payload != NULL ? strlen(payload) : 0;
 	char	   *line;
 
 	while (payload != NULL && (line = strsep(&payload, "\n")) != NULL)
@@ -64,9 +68,11 @@ restore_remove_overridden_broadcast_items(const Restore *restore, const Settings
 		if (!is_overridden_entry(line, overrides))
 			appendPQExpBuffer(kept, "%s%s", line, payload != NULL ? "\n" : "");
 	}
-	if (kept->len < length)
-		file_write_durably_or_exit(restore_path(restore, BROADCAST_FILE), kept->data);
+	file_write_durably_or_exit(restore_path(restore, BROADCAST_FILE),
+							   kept->len > 0 ? kept->data : EMPTY_BROADCAST);
 	destroyPQExpBuffer(kept);
+	(void) mkdir(restore_path(restore, "pg_quorum"), S_IRWXU);
+	file_write_durably_or_exit(restore_path(restore, PGQ_RECOVERED_MARKER_FILE), "");
 }
 
 /*

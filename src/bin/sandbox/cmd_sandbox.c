@@ -39,6 +39,7 @@ option_add_sandbox_setting(const Option *option, char *value)
 	"primary_conninfo", "quorum.node_name", "quorum.address", "quorum.listen_all"};
 	static const char *const ignored[] = {"recovery_min_apply_delay", "restore_command",
 		"recovery_target_timeline", "primary_slot_name", "wal_receiver_create_temp_slot",
+		"archive_cleanup_command", "recovery_end_command",
 	"promote_trigger_file", "idle_replication_slot_timeout"};
 	Settings   *settings = option->target;
 	const char *libraries;

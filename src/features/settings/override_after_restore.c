@@ -1,28 +1,34 @@
 /*
  * override_after_restore.c
- *	  Override dangerous cluster-wide settings when a restored backup bootstraps a new cluster.
+ *	  Adopt the cluster-wide configuration that a new cluster inherits with the data of another.
  *
- * A restored server runs with archive_mode and quorum.pgbouncer turned off
- * (boot/restored_backup_standalone.c), but its tables still hold the old cluster's values.  The
- * next start, and every server that joins, would apply those values.  They would then write to the
- * WAL archive of a cluster that may still be running, and pause its PgBouncer instances.  To
- * prevent that, this server's current values of the two parameters become the cluster-wide ones.
+ * A restored server has the configuration files of the backup, and the tables of the recovery
+ * target.  The tables apply from the bootstrap on.
+ *
+ * However, such a server runs with archiving, quorum.pgbouncer and subscriptions turned off
+ * (boot/restored_backup_standalone.c), or with an archive of its own.  With the old cluster's
+ * values, it and every server that joins would write to the WAL archive of a cluster that may still
+ * be running, pause its PgBouncer instances and consume its subscriptions.  To prevent that, this
+ * server's current values of those parameters become the cluster-wide ones.
  *
  * The code runs in the backend that bootstraps the cluster.
  */
 #include "postgres.h"
 
-#include "catalog/namespace.h"
 #include "catalog/pg_authid.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
-#include "utils/lsyscache.h"
 
+#include "base/files.h"
+#include "net/forming_marker.h"
 #include "settings.h"
 
+/* While archive_mode is off, PostgreSQL does not show archive_command. */
 #define FROM_UNSAFE_SETTINGS \
-	" FROM quorum.setting_values" \
-	" WHERE name OPERATOR(pg_catalog.=) ANY (ARRAY['archive_mode', 'quorum.pgbouncer'])"
+	" FROM quorum.setting_values WHERE (name OPERATOR(pg_catalog.=)" \
+	" ANY (ARRAY['archive_mode', 'quorum.pgbouncer', 'max_logical_replication_workers'])" \
+	" OR name OPERATOR(pg_catalog.=) ANY (ARRAY['archive_command', 'archive_library'])" \
+	" AND pg_catalog.current_setting('archive_mode') OPERATOR(pg_catalog.<>) 'off')"
 
 static const char *const statements[] = {
 	"SELECT quorum.settings_set(name, NULL, member)" FROM_UNSAFE_SETTINGS " AND member OPERATOR(pg_catalog.<>) ''",
@@ -31,22 +37,20 @@ static const char *const statements[] = {
 };
 
 /*
- * Set the cluster-wide archive_mode and quorum.pgbouncer to this server's current values, and
- * remove member-specific values of both.
+ * Set the cluster-wide values of the unsafe settings to this server's current ones, and remove
+ * their member-specific values.
  *
- * Called in the transaction in which a restored backup bootstraps a cluster.  The statements run as
- * the bootstrap superuser because the caller need not be a superuser; that is safe, as the caller
- * does not choose the values.
+ * The statements run as the bootstrap superuser because the caller need not be a superuser; that is
+ * safe, as the caller does not choose the values.
  */
-void
-pgq_settings_keep_local_archive_and_pooler(void)
+static void
+keep_local_values(void)
 {
-	Oid			schema = get_namespace_oid("quorum", true);
 	Oid			user;
 	int			context;
 
 	/* The installed extension may be older than this library and lack the table. */
-	if (!OidIsValid(schema) || !OidIsValid(get_relname_relid("setting_values", schema)))
+	if (!pgq_broadcast_table_is_trusted("setting_values"))
 		return;
 	GetUserIdAndSecContext(&user, &context);
 	SetUserIdAndSecContext(BOOTSTRAP_SUPERUSERID, context | SECURITY_LOCAL_USERID_CHANGE);
@@ -58,4 +62,20 @@ pgq_settings_keep_local_archive_and_pooler(void)
 	}
 	(void) SPI_finish();
 	SetUserIdAndSecContext(user, context);
+}
+
+/*
+ * Apply the inherited configuration, if there is one.  Called in the transaction that bootstraps a
+ * cluster.  "pg_quorum restore" has done that earlier, and has options that take precedence.
+ */
+void
+pgq_settings_adopt_inherited(void)
+{
+	if (pgq_file_exists(PGQ_RESTORING_MARKER_FILE))
+		return;
+	keep_local_values();
+	if (pgq_broadcast_xact_changes_config())
+		return;					/* the commit applies the tables */
+	pgq_broadcast_lock();
+	pgq_broadcast_apply_saved_payload();
 }

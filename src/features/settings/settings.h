@@ -44,7 +44,7 @@ extern void pgq_settings_serialize(StringInfo buf, const List *items, bool rules
 
 /* ---- override_after_restore.c --------------------------------------------------------- */
 
-extern void pgq_settings_keep_local_archive_and_pooler(void);
+extern void pgq_settings_adopt_inherited(void);
 
 /* ---- check_settings_drift.c ---------------------------------------------------- */
 

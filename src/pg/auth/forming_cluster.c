@@ -11,19 +11,29 @@
  * of the membership therefore have no effect here.  A member that was down may never see that set,
  * so it also removes the file when another member reports that it has none.  The file is the only
  * shared state.
+ *
+ * A cluster that "pg_quorum restore" is creating rejects clients in the same way.
  */
 #include "postgres.h"
 
 #include <unistd.h>
 
+#include "access/xlog.h"
+#include "miscadmin.h"
 #include "postmaster/postmaster.h"
+#include "utils/acl.h"
 
 #include "auth.h"
 #include "base/conninfo.h"
 #include "base/files.h"
 #include "base/guc.h"
+#include "base/shmem.h"
 #include "core/quorum_types.h"
 #include "net/forming_marker.h"
+
+/* libpq's backend headers would otherwise need the GSSAPI headers, which may not be installed. */
+#undef ENABLE_GSS
+#include "libpq/libpq-be.h"
 
 #define MARKER_LINE_SIZE	(QUORUM_HOST_SIZE + 8)
 
@@ -114,6 +124,24 @@ pgq_forming_end_if_complete(const QuorumMemberSet *set)
 }
 
 /*
+ * Raise FATAL if "pg_quorum restore" has promoted this server, but has not created the cluster yet.
+ * Until then, the server may have the access rules and settings of the backup.  The command itself
+ * connects as a superuser, over a Unix socket if the server has one.
+ */
+static void
+reject_client_while_restoring(const char *user_name)
+{
+	if (pgq_is_member() || RecoveryInProgress() || !pgq_file_exists(PGQ_RESTORING_MARKER_FILE) ||
+		((MyProcPort->raddr.addr.ss_family == AF_UNIX || Unix_socket_directories[0] == '\0') &&
+		 superuser_arg(get_role_oid(user_name, true))))
+		return;
+	ereport(FATAL,
+			(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+			 errmsg("the cluster is being restored and does not accept clients yet"),
+			 errhint("If \"pg_quorum restore\" was interrupted, run it again.")));
+}
+
+/*
  * Raise FATAL if the cluster is not complete yet, unless the session is one of the members' role.
  * Called from ClientAuthentication_hook after successful authentication.
  *
@@ -126,6 +154,7 @@ pgq_reject_client_while_forming(const char *user_name)
 {
 	char		role[PGQ_CONNINFO_VALUE_SIZE];
 
+	reject_client_while_restoring(user_name);
 	if (!pgq_cluster_is_forming())
 		return;
 	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));

@@ -18,6 +18,7 @@
 #include "access/xlogrecovery.h"
 #include "miscadmin.h"
 #include "storage/pmsignal.h"
+#include "utils/guc.h"
 
 #include "base/files.h"
 #include "base/guc.h"
@@ -28,6 +29,10 @@
 #include "preflight/preflight.h"
 #include "wal/walsync.h"
 #include "walarchive/walarchive.h"
+
+const char *const pgq_ignored_commands[PGQ_IGNORED_COMMANDS] = {
+	"archive_cleanup_command", "recovery_end_command"
+};
 
 static void publish_persistent_state(PgqShared *shared);
 
@@ -59,6 +64,22 @@ request_background_workers(const char *message)
 }
 
 /*
+ * Clear the commands that PostgreSQL runs only in recovery, on a member and on any copy of one.
+ * They are dormant on a primary, and usually delete the archived WAL that one standby has replayed.
+ * Here they would run after each change of role, and delete the WAL that the backups need.
+ */
+static void
+ignore_recovery_commands(void)
+{
+	char		reason[QUORUM_REASON_SIZE];
+
+	if (!pgq_recovery_settings_are_managed() && !pgq_restored_is_standalone_copy(reason))
+		return;
+	for (int i = 0; i < PGQ_IGNORED_COMMANDS; i++)
+		SetConfigOption(pgq_ignored_commands[i], "", PGC_POSTMASTER, PGC_S_OVERRIDE);
+}
+
+/*
  * Load the member's persistent state into shared memory and prepare the data directory for
  * recovery.  Called in the postmaster each time shared memory is created, at startup and after a
  * crash, before any child process exists.
@@ -71,6 +92,7 @@ pgq_boot_load_state_and_prepare_datadir(void)
 	if (pgq_walsync_missed())
 		pg_atomic_write_u32(&pgq_shared->wal_unsynced, 1);
 	publish_persistent_state(pgq_shared);
+	ignore_recovery_commands();
 	pgq_archive_load_progress();
 	if (pgq_shared->boot_membership != PGQ_NO_MEMBER)
 		pgq_promote_keep_log_level();

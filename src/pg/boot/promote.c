@@ -17,7 +17,6 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
-#include "lib/stringinfo.h"
 #include "miscadmin.h"
 #include "storage/condition_variable.h"
 #include "storage/fd.h"
@@ -52,9 +51,6 @@ static PgqLogLevelHook prev_log_level_check = NULL;
 #define CALM_US_MAX		500000
 #define CALM_LOOK_MS	20
 
-/* How long a promotion waits for recovery_end_command, as an argument of sleep(1). */
-#define END_COMMAND_WAIT_S	"3"
-
 /* Can a promotion read the end of the log? */
 typedef enum LogReadiness
 {
@@ -66,7 +62,6 @@ typedef enum LogReadiness
 static bool log_level_check(PgqLogLevel *newval, void **extra, GucSource source);
 static void on_promotion(const char *message);
 static void guard_check(TimeLineID tli);
-static void detach_recovery_end_command(void);
 static void let_clients_in(int code, Datum arg);
 static TimeLineID announced_timeline(const char *message);
 static LogReadiness prepare_log(void);
@@ -322,7 +317,6 @@ guard_check(TimeLineID tli)
 		pgq_restart_mark_standby();	/* PostgreSQL exits if it cannot remove standby.signal */
 		pgq_redo_locks_make_room_at_promotion();
 		pgq_features_before_promote();
-		detach_recovery_end_command();
 		if (pgq_optimize_recovery)
 			pgq_recycled_segments_move_to_timeline(tli);
 		pgq_timeline_tag_after_creation(tli);
@@ -363,33 +357,6 @@ guard_check(TimeLineID tli)
 
 	/* the postmaster takes it for a failed startup, exits, and comes back as a standby */
 	_exit(2);
-}
-
-/*
- * Keep recovery_end_command from stopping this promotion.  PostgreSQL shuts down if the command is
- * not found, is killed or has an unknown placeholder, and waits for it without a limit.  The same
- * would happen on each elected member in turn.
- *
- * The command therefore runs in the background, and the shell exits when the command or the time
- * limit ends, whichever prints its line first.  Only the startup process sees this value.
- */
-static void
-detach_recovery_end_command(void)
-{
-	StringInfoData command;
-
-	if (recoveryEndCommand == NULL || recoveryEndCommand[0] == '\0')
-		return;
-	initStringInfo(&command);
-	appendStringInfoString(&command, "{ { (\n");
-	for (const char *c = recoveryEndCommand; *c != '\0'; c++)
-	{
-		if (*c == '%' && c[1] != 'r')
-			appendStringInfoChar(&command, c[1] == '%' ? *c++ : '%');
-		appendStringInfoChar(&command, *c);
-	}
-	appendStringInfoString(&command, "\n) >&2; echo; } & { sleep " END_COMMAND_WAIT_S "; echo; } & } | read line");
-	SetConfigOption("recovery_end_command", command.data, PGC_SIGHUP, PGC_S_OVERRIDE);
 }
 
 /*

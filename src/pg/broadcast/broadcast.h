@@ -57,12 +57,14 @@ extern const PgqBroadcastItem *pgq_broadcast_find_item(const List *items, const 
 
 extern void pgq_broadcast_init_and_apply_saved_payload(void);
 
+extern void pgq_broadcast_apply_saved_payload(void);
 extern void pgq_broadcast_revert_canary_and_load_payload(void);
 
 extern void pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event) pg_attribute_hot;
 
 extern void pgq_broadcast_redo(XLogReaderState *record);
 
+extern void pgq_broadcast_after_xact_redo(XLogReaderState *record);
 extern void pgq_broadcast_require_saved_payload(void);
 extern void pgq_broadcast_save_before_checkpoint_redo(XLogReaderState *record);
 extern void pgq_broadcast_save_before_promotion(void);

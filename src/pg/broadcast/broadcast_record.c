@@ -37,6 +37,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
+#include "access/xlogrecovery.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_control.h"
 #include "executor/spi.h"
@@ -58,6 +59,7 @@
 #include "broadcast.h"
 #include "commit/fence.h"
 #include "feature_hooks.h"
+#include "net/forming_marker.h"
 #include "net/state.h"
 #include "preflight/preflight.h"
 #include "redo/redo.h"
@@ -109,6 +111,8 @@ static BroadcastShared *shared = NULL;
 static bool tables_changed = false;	/* the current transaction has changed the tables */
 static char *pending_payload = NULL;	/* written to WAL at pre-commit, applied at commit */
 static XLogRecPtr pending_end_lsn;
+static TransactionId awaited_xid = InvalidTransactionId;	/* in recovery to a target, the writer
+															 * of pending_payload */
 
 static char *build_payload_from_tables(void);
 static XLogRecPtr insert_broadcast_record(const char *magic, const char *payload);
@@ -136,25 +140,42 @@ pgq_broadcast_revert_canary_and_load_payload(void)
 }
 
 /*
- * Request the LWLock and, on a member, apply the cluster-wide configuration stored in
- * PGQ_BROADCAST_FILE.  Called from _PG_init() in the postmaster, after any rewind or clone.
+ * Request the LWLock and apply the stored configuration.  Called from _PG_init() in the postmaster,
+ * after any rewind or clone.
  */
 void
 pgq_broadcast_init_and_apply_saved_payload(void)
 {
 	static const PgqBlock block =
 		{LOCK_NAME, &shared, sizeof(*shared), 0, init_shared};
-	char	   *contents;
-	const char *source;
-	XLogRecPtr	end;
 
 	pgq_shmem_register_block(&block);
 	pgq_shmem_register_block(&pgq_broadcast_retry_block);
-	contents = pgq_text_file_read(PGQ_BROADCAST_FILE);
+	pgq_broadcast_apply_saved_payload();
+}
+
+/* Return true if "pg_quorum restore" has recovered this server, and is about to make it a member. */
+static bool
+is_recovered_by_command(void)
+{
+	return pgq_file_exists(PGQ_RECOVERED_MARKER_FILE) && !pgq_file_exists(STANDBY_SIGNAL_FILE);
+}
+
+/*
+ * Apply the cluster-wide configuration stored in PGQ_BROADCAST_FILE, if this server is a member or
+ * is being restored as one.  The caller must be the postmaster, or hold pgq_broadcast_lock().
+ */
+void
+pgq_broadcast_apply_saved_payload(void)
+{
+	char	   *contents = pgq_text_file_read(PGQ_BROADCAST_FILE);
+	const char *source;
+	XLogRecPtr	end;
+
 	if (contents == NULL)
 		return;
 	source = pgq_broadcast_parse_header(&contents, &end);
-	if (contents != NULL && server_is_member())
+	if (contents != NULL && (server_is_member() || is_recovered_by_command()))
 		apply_payload(contents, contents, source);
 }
 
@@ -550,14 +571,35 @@ pgq_broadcast_require_saved_payload(void)
 				 errdetail("%s.", problem)));
 }
 
+/* Save the payload that pgq_broadcast_redo() has held back, if there is one. */
+static void
+store_held_payload(void)
+{
+	if (!TransactionIdIsValid(awaited_xid))
+		return;
+	awaited_xid = InvalidTransactionId;
+	store_and_apply_payload(pending_payload, pending_end_lsn, false);
+	pfree(pending_payload);
+}
+
+/* Save a held payload if its transaction has ended.  Called after each RM_XACT_ID record. */
+void
+pgq_broadcast_after_xact_redo(XLogReaderState *record)
+{
+	if (XLogRecGetXid(record) == awaited_xid)
+		store_held_payload();
+}
+
 /* Before a checkpoint record is replayed, wait until the last payload is saved. */
 void
 pgq_broadcast_save_before_checkpoint_redo(XLogReaderState *record)
 {
 	uint8		info = XLogRecGetInfo(record) & ~XLR_INFO_MASK;
 
-	if (info == XLOG_CHECKPOINT_ONLINE || info == XLOG_CHECKPOINT_SHUTDOWN)
-		pgq_redo_wait_until_done(save_unsaved_payload, NULL);
+	if (info != XLOG_CHECKPOINT_ONLINE && info != XLOG_CHECKPOINT_SHUTDOWN)
+		return;
+	store_held_payload();
+	pgq_redo_wait_until_done(save_unsaved_payload, NULL);
 }
 
 /* Return true if the last payload is in one of the two files.  Otherwise describe the problem. */
@@ -638,6 +680,9 @@ pgq_broadcast_wal_log_last_payload_again(void)
  * If this RM_XLOG_ID record is a broadcast record, save and apply the cluster-wide configuration
  * that it carries.  Called when the record is replayed, and on a delayed standby also when it is
  * received.  A failure to apply the configuration is only a WARNING.
+ *
+ * A recovery to a target usually stops just before a commit, which may be the one of this record.
+ * It therefore holds the payload back until that commit.
  */
 void
 pgq_broadcast_redo(XLogReaderState *record)
@@ -648,6 +693,15 @@ pgq_broadcast_redo(XLogReaderState *record)
 	if (!pgq_noop_match(record, PGQ_BROADCAST_MAGIC, PGQ_MAGIC_SIZE + 1) ||
 		length > PGQ_MAGIC_SIZE + PGQ_BROADCAST_PAYLOAD_SIZE || data[length - 1] != '\0')
 		return;
-	store_and_apply_payload(data + PGQ_MAGIC_SIZE, record->EndRecPtr,
-							data[PGQ_MAGIC_SIZE - 1] == REPEATED_MAGIC[PGQ_MAGIC_SIZE - 1]);
+	store_held_payload();
+	if (recoveryTarget != RECOVERY_TARGET_UNSET && !pgq_is_member() &&
+		TransactionIdIsValid(XLogRecGetXid(record)))
+	{
+		pending_payload = MemoryContextStrdup(TopMemoryContext, data + PGQ_MAGIC_SIZE);
+		pending_end_lsn = record->EndRecPtr;
+		awaited_xid = XLogRecGetXid(record);
+	}
+	else
+		store_and_apply_payload(data + PGQ_MAGIC_SIZE, record->EndRecPtr,
+								data[PGQ_MAGIC_SIZE - 1] == REPEATED_MAGIC[PGQ_MAGIC_SIZE - 1]);
 }

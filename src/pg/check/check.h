@@ -27,6 +27,12 @@ extern void pgq_check_remember_ssl_files(void);
 extern void pgq_check_certificates(PgqReportFinding report);
 extern void pgq_check_encryption(PgqReportFinding report);
 
+/* ---- check_archive_settings.c ------------------------------------------------ */
+
+extern void pgq_check_archive_settings(PgqReportFinding report, bool is_leader);
+extern void pgq_check_restored_copy_archiving(PgqReportFinding report);
+extern void pgq_check_warn_about_archive_settings(void);
+
 /* ---- check_member_faults.c --------------------------------------------------- */
 
 extern void pgq_check_voters_degraded_as_leader(PgqReportFinding report, const QuorumView *view);
