@@ -33,6 +33,7 @@ typedef struct Comparison
 	{name, UNDELAYED, SAME_VALUE "; a standby with a lower value than the leader must be restarted", NULL}
 #define CLUSTER(name)	{name, ALL_MEMBERS, NULL, NULL}	/* decides how the cluster behaves */
 #define RESULTS(name)	{name, VOTERS, NULL, NULL}	/* changes the results of queries */
+#define PRIMARY(name)	{name, VOTERS, NULL, NULL}	/* has no effect until the member leads */
 
 /* A member's release may lack a setting.  Settings for memory, planning and logging may differ. */
 static const Comparison comparisons[] = {
@@ -58,6 +59,11 @@ static const Comparison comparisons[] = {
 	CLUSTER("quorum.death_proof"), CLUSTER("quorum.heartbeat_interval"), CLUSTER("quorum.keep_logical_slots"),
 	CLUSTER("quorum.keep_slots"), CLUSTER("quorum.promotion_limit"), CLUSTER("quorum.site_lag_timeout"),
 	CLUSTER("quorum.site_max_lag"), CLUSTER("quorum.strict"), CLUSTER("quorum.take_back_after"), CLUSTER("wal_level"),
+
+	PRIMARY("autovacuum"), PRIMARY("track_counts"), PRIMARY("vacuum_defer_cleanup_age"),
+	PRIMARY("archive_timeout"), PRIMARY("password_encryption"),
+	PRIMARY("max_logical_replication_workers"), PRIMARY("max_sync_workers_per_subscription"),
+	PRIMARY("default_tablespace"), PRIMARY("default_table_access_method"),
 
 	{"TimeZone", VOTERS, NULL,
 	"SELECT pg_catalog.regexp_replace(reset_val, '^(Etc/)?(UTC|GMT)$', 'UTC') FROM s WHERE name = 'TimeZone'"},
