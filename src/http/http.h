@@ -67,14 +67,15 @@ typedef struct HttpEvent
 	char		detail[QUORUM_REASON_SIZE];
 } HttpEvent;
 
-/* One result row of quorum.check(). */
+/*
+ * One result row of quorum.check().  Its detail and hint are omitted, because they may quote a
+ * setting, statement or command, and the HTTP port has no login.
+ */
 typedef struct HttpFinding
 {
 	char		severity[8];	/* "ok", "warning" or "error" */
 	char		topic[16];
 	char		what[HTTP_FINDING_SIZE];
-	char		detail[HTTP_FINDING_SIZE];	/* detail and hint may be empty */
-	char		hint[HTTP_FINDING_SIZE];
 } HttpFinding;
 
 /* Event counters, cumulative since this server started. */

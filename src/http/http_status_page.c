@@ -510,14 +510,6 @@ add_finding_rows(const HttpSnapshot *snapshot, const HttpHealthReport *report, c
 		count++;
 		http_buf_printf(body, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\" class=\"%s\">%s</th><td role=\"cell\"><div>", severity, severity);
 		http_buf_append_html_escaped(body, finding->what);
-		if (finding->detail[0] != '\0' || finding->hint[0] != '\0')
-		{
-			http_buf_append(body, "<br><span class=\"quiet\">");
-			http_buf_append_html_escaped(body, finding->detail);
-			http_buf_append(body, " ");
-			http_buf_append_html_escaped(body, finding->hint);
-			http_buf_append(body, "</span>");
-		}
 		http_buf_append(body, "</div></td></tr>\n");
 	}
 	return count;
@@ -542,7 +534,7 @@ add_stale_check_warning(const HttpSnapshot *snapshot, HttpBuffer *body)
 static void
 add_findings_section(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpBuffer *body)
 {
-	const char *none = "";
+	const char *note = "<p class=\"quiet\">For details and hints, run pg_quorum check.</p>\n";
 
 	http_buf_append(body, "<section aria-labelledby=\"findings\">\n<h2 id=\"findings\">Checks</h2>\n");
 	if (snapshot->checked_at == 0)
@@ -553,9 +545,9 @@ add_findings_section(const HttpSnapshot *snapshot, const HttpHealthReport *repor
 		http_buf_append(body, "<table role=\"table\"><tbody role=\"rowgroup\">\n");
 		if (add_finding_rows(snapshot, report, "error", body) +
 			add_finding_rows(snapshot, report, "warning", body) == 0)
-			none = report->health == HTTP_HEALTHY ? "<p class=\"ok\">No problems were found.</p>\n" :
+			note = report->health == HTTP_HEALTHY ? "<p class=\"ok\">No problems were found.</p>\n" :
 				"<p class=\"quiet\">No other problems were found.</p>\n";
-		http_buf_printf(body, "</tbody></table>\n%s", none);
+		http_buf_printf(body, "</tbody></table>\n%s", note);
 		http_buf_append(body, "<details><summary>Checks that passed</summary>\n<table "
 							  "role=\"table\"><tbody role=\"rowgroup\">\n");
 		(void) add_finding_rows(snapshot, report, "ok", body);

@@ -350,7 +350,6 @@ test_documents(void)
 	snapshot.checked_at = snapshot.finding_count = 1;
 	snprintf(snapshot.findings[0].severity, sizeof(snapshot.findings[0].severity), "%s", "error");
 	snprintf(snapshot.findings[0].what, sizeof(snapshot.findings[0].what), "%s", NASTY);
-	snprintf(snapshot.findings[0].hint, sizeof(snapshot.findings[0].hint), "%s", NASTY);
 	for (int i = 0; i < 4; i++)
 	{
 		char	   *length;

@@ -106,8 +106,6 @@ fill_story(HttpSnapshot *s)
 
 		snprintf(f->severity, sizeof(f->severity), "%s", severities[number(1) % 3]);
 		text(f->what, sizeof(f->what));
-		text(f->detail, sizeof(f->detail));
-		text(f->hint, sizeof(f->hint));
 	}
 }
 
@@ -182,11 +180,7 @@ tame(HttpSnapshot *s)
 		tame_one(s->events[i].detail);
 	}
 	for (int i = 0; i < s->finding_count; i++)
-	{
 		tame_one(s->findings[i].what);
-		tame_one(s->findings[i].detail);
-		tame_one(s->findings[i].hint);
-	}
 }
 
 /* ---- Syntax checks of the responses -------------------------------------------------------- */

@@ -61,7 +61,11 @@ for my $case (
 		"host all all 10.0.0.0/24 scram\n",
 		qr/line \d+ of pg_hba\.conf/
 	],
-	[ 'a value', 'postgresql.conf', "work_mem = 64XB\n", qr/line \d+ of postgresql\.conf: work_mem cannot be "64XB"/ ],
+	[
+		'a value', 'postgresql.conf',
+		"work_mem = 64XB\n",
+		qr/line \d+ of postgresql\.conf: work_mem has an invalid value/
+	],
 	[ 'a name', 'postgresql.conf', "shared_bufers = 32MB\n", qr/there is no setting shared_bufers/ ],
 	[
 		'a quote that does not end',

@@ -141,7 +141,7 @@ static void
 run_quorum_check(PgqCheckResults *result)
 {
 	static const char query[] =
-		"SELECT severity, topic, what, detail, hint FROM quorum.check() WITH ORDINALITY"
+		"SELECT severity, topic, what FROM quorum.check() WITH ORDINALITY"
 		" ORDER BY array_position(ARRAY['error', 'warning'], severity), ordinality";
 	Oid			user;
 	int			context;
@@ -160,8 +160,6 @@ run_quorum_check(PgqCheckResults *result)
 		copy_result_column(i, 1, finding->severity, sizeof(finding->severity));
 		copy_result_column(i, 2, finding->topic, sizeof(finding->topic));
 		copy_result_column(i, 3, finding->what, sizeof(finding->what));
-		copy_result_column(i, 4, finding->detail, sizeof(finding->detail));
-		copy_result_column(i, 5, finding->hint, sizeof(finding->hint));
 	}
 	result->checked_at = pgq_now_wall();
 }

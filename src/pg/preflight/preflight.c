@@ -251,7 +251,8 @@ pgq_preflight_try_value(const char *name, const char *value, GucSource source, i
 
 /*
  * Return true if a starting server would accept the name and value of this setting.  It accepts
- * names with a dot, because it has not loaded the libraries that define them yet.
+ * names with a dot, because it has not loaded the libraries that define them yet.  "problem"
+ * does not quote the value, because it can reach the HTTP port.
  */
 static bool
 check_setting_value(const ConfigVariable *setting, char *problem)
@@ -269,8 +270,8 @@ check_setting_value(const ConfigVariable *setting, char *problem)
 	/* Some check hooks consult the session or other settings, so a new postmaster decides. */
 	return (source == PGC_S_FILE && IsUnderPostmaster &&
 			pgq_preflight_run_trial_start(ignored) != PGQ_PROGRAM_FAILED) ||
-		pgq_because(problem, "line %d of %s: %s cannot be \"%s\"", setting->sourceline,
-					base_name(setting->filename), setting->name, setting->value);
+		pgq_because(problem, "line %d of %s: %s has an invalid value", setting->sourceline,
+					base_name(setting->filename), setting->name);
 }
 
 /*
