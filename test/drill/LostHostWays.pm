@@ -14,7 +14,7 @@ use QuorumDrivers;
 use QuorumNodes;
 
 my $vip_manager = '/usr/local/lib/pg_quorum-tools/vip-manager';    # see install-deps.sh
-my %first_port = (haproxy => 5000, sql_check => 5002, behind_pgbouncer => 5003, patroni => 5004, pgbouncer => 6432);
+my %first_port = (haproxy => 5000, behind_pgbouncer => 5003, patroni => 5004, pgbouncer => 6432);
 my %is_based_on_libpq = map { $_ => 1 } qw(libpq psycopg2 psycopg3 sqlalchemy php ruby);
 my $example_timeout_s = 10;
 my $haproxy_margin_s = 1.1;    # beyond the lease
@@ -63,11 +63,11 @@ sub start_haproxy
 	my ($self, $leader) = @_;
 	my @sections;
 
-	for my $name (qw(haproxy sql_check behind_pgbouncer), $self->{patroni} ? 'patroni' : ())
+	for my $name (qw(haproxy behind_pgbouncer), $self->{patroni} ? 'patroni' : ())
 	{
 		push @sections,
-		  $self->uri($leader, 'haproxy', $name eq 'sql_check' ? () : "--http-port=$http_port") =~
-		  s/pg_quorum_leader/$name/gr =~ s/:5000/:$self->{port}{$name}/r;
+		  $self->uri($leader, 'haproxy', "--http-port=$http_port") =~ s/pg_quorum_leader/$name/gr =~
+		  s/:5000/:$self->{port}{$name}/r;
 		next if $name ne 'patroni';
 		$sections[-1] =~ s/\n +server .*//g;
 		$sections[-1] .= "\n    server $_->{name} $_->{host}:$_->{port} check port $_->{quorum_port}"
@@ -197,7 +197,6 @@ sub list
 	my $limit = $self->{lease_s} + $haproxy_margin_s;
 	my @ways = (
 		$way->('HAProxy', "127.0.0.1:$self->{port}{haproxy}", 'app', limit => $limit),
-		$way->('HAProxy, SQL check', "127.0.0.1:$self->{port}{sql_check}", 'app', limit => $limit),
 		$way->('pgbouncer and HAProxy', "127.0.0.1:$self->{port}{pgbouncer}", 'app', limit => $limit),
 		map({ $way->('proxy, surviving member', "$_->{host}:$_->{port}", 'proxied', margin => 0.2, member => $_) }
 			@standbys),

@@ -79,7 +79,6 @@ sub create_schema
 	$servers->query($leader, <<"END");
 CREATE ROLE app LOGIN PASSWORD '$LostHostWays::password';
 CREATE ROLE proxied LOGIN PASSWORD '$LostHostWays::password' IN ROLE app;
-CREATE ROLE haproxy LOGIN;
 CREATE TABLE driven (driver text, id int, pid int DEFAULT pg_backend_pid(), PRIMARY KEY (driver, id));
 GRANT ALL ON driven TO app;
 CREATE FUNCTION wait() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN NEW; END';

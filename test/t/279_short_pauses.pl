@@ -26,7 +26,7 @@ BEGIN
 use List::Util qw(max shuffle);
 use QuorumHttp;
 use QuorumRecipes;
-use QuorumStrict admit => ['host postgres app,haproxy,proxied 127.0.0.1/32 trust'];
+use QuorumStrict admit => ['host postgres app,proxied 127.0.0.1/32 trust'];
 use Time::HiRes qw(sleep time);
 
 my $seed = $ENV{SEED} || 1;
@@ -46,7 +46,6 @@ my $cluster = QuorumCluster->new('pauses', nodes => 3, lease => $ENV{LEASE} || '
 my $leader = $cluster->leader;
 my @standbys = $cluster->followers;
 $leader->safe_psql('postgres', <<'END');
-CREATE ROLE haproxy LOGIN;
 CREATE ROLE app LOGIN;
 CREATE ROLE proxied LOGIN;
 ALTER ROLE proxied SET quorum.connect_to = 'leader';
@@ -57,20 +56,13 @@ $cluster->wait_for_replay($_) for @standbys;
 
 # ---- clients --------------------------------------------------------------------------------
 
-my %http = map { $_->{quorum_name} => http_open($cluster, $_) } $cluster->nodes;
+http_open($cluster, $_) for $cluster->nodes;
 my $config = PostgreSQL::Test::Utils::tempdir() . '/haproxy.cfg';
 append_to_file(
-	$config,
-	join "\n",
-	'global',
-	'    maxconn 100',
+	$config, join "\n", 'global', '    maxconn 100',
 	'defaults',
 	'    option log-health-checks',
-	map({ QuorumRecipes::uri($leader, '--format=haproxy', '--http-port=8008', @$_) =~
-			  s/^( *server (\w+) .*port) 8008$/$1 $http{$2}/gmr } [],
-		['--read-only']),
-	QuorumRecipes::uri($leader, '--format=haproxy') =~ s/pg_quorum_leader/by_sql/gr =~ s/:5000/:5002/r,
-	'');
+	map({ QuorumRecipes::uri($leader, '--format=haproxy', @$_) } [], ['--read-only']), '');
 my $haproxy = IPC::Run::start([ 'haproxy', '-db', '-f', $config ], '<', \undef, '&>', "$config.log");
 END { my $status = $?; $haproxy->kill_kill(grace => 1) if $haproxy; $? = $status }
 
@@ -80,7 +72,6 @@ my %string = (
 	'a host list' => printed(),
 	'HAProxy' => printed('--address=127.0.0.1:5000'),
 	'HAProxy for reads' => printed('--address=127.0.0.1:5001', '--read-only'),
-	'HAProxy with the SQL check' => printed('--address=127.0.0.1:5002'),
 	'the proxy' => printed('--address=127.0.0.1:' . $standbys[0]->port, '--user=proxied'));
 
 # Each way has a session that commits during a pause, and one that is idle in a transaction.  They never reconnect.
@@ -187,24 +178,19 @@ for my $number (1 .. $count)
 
 # ---- no free connection ---------------------------------------------------------------------
 
-# The limit of a role causes the same SQLSTATE as max_connections, here on all members.
 my ($fall) = slurp_file($config) =~ /.* fall (\d+)/s;
-my $log_size = $cluster->log_size($leader);
-my $haproxy_log_size = -s "$config.log";
 begin_transactions();
-$leader->safe_psql('postgres', 'ALTER ROLE haproxy CONNECTION LIMIT 0');
-$cluster->wait_until('enough checks are rejected',
-	sub { (() = $cluster->log_since($leader, $log_size) =~ /too many connections/g) > $fall });
+$leader->safe_psql('postgres', 'ALTER ROLE app CONNECTION LIMIT 0');
+my $rejected = 0;
+$cluster->wait_until(
+	'many sessions are rejected',
+	sub {
+		$rejected++ if !run_log([ 'psql', '-Xq', '-d', $string{HAProxy}, '-c', 'SELECT 1' ]);
+		return $rejected > $fall;
+	});
 send_commits($_) for \%busy, \%idle;
 is(join("\n", map { failed_commits($_) } \%busy, \%idle),
 	'', 'HAProxy retains the sessions of a leader without a free connection');
-unlike(
-	slurp_file("$config.log", $haproxy_log_size),
-	qr{by_sql/\w+ is UP},
-	'... and does not mistake a full standby for the leader');
-$leader->safe_psql('postgres', 'ALTER ROLE haproxy CONNECTION LIMIT -1');
-$cluster->wait_until('HAProxy accepts sessions again',
-	sub { run_log([ 'psql', '-Xq', '-d', $string{'HAProxy with the SQL check'}, '-c', 'SELECT 1' ]) });
 
 is( $cluster->ask($leader, 'SELECT count(*) FROM written'),
 	2 * ($count + 1) * grep({ !/reads/ } keys %string),

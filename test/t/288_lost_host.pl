@@ -28,7 +28,7 @@ use IO::Socket::INET;
 use List::Util qw(max);
 use QuorumHttp;
 use QuorumRecipes;
-use QuorumStrict admit => ['host postgres app,haproxy all trust'];
+use QuorumStrict admit => ['host postgres app all trust'];
 use Time::HiRes qw(time);
 
 my $lock_wait_s = 30;
@@ -47,7 +47,6 @@ my $cluster =
 my $leader = $cluster->leader;
 my ($standby) = $cluster->followers;
 $leader->safe_psql('postgres', <<'END');
-CREATE ROLE haproxy LOGIN;
 CREATE ROLE app LOGIN;
 ALTER ROLE app SET quorum.connect_to = 'leader';
 CREATE TABLE driven (driver text, id int, PRIMARY KEY (driver, id));
@@ -57,17 +56,9 @@ END
 $cluster->wait_for_replay($_) for $cluster->followers;
 QuorumRecipes::build($leader, 'libpq');
 
-my %http = map { $_->{quorum_name} => http_open($cluster, $_) } $cluster->nodes;
+http_open($cluster, $_) for $cluster->nodes;
 my $config = PostgreSQL::Test::Utils::tempdir() . '/haproxy.cfg';
-append_to_file(
-	$config,
-	join "\n",
-	'global',
-	'    maxconn 100',
-	QuorumRecipes::uri($leader, '--format=haproxy', '--http-port=8008') =~
-	  s/^( *server (\w+) .*port) 8008$/$1 $http{$2}/gmr,
-	QuorumRecipes::uri($leader, '--format=haproxy') =~ s/pg_quorum_leader/by_sql/gr =~ s/:5000/:5002/r,
-	'');
+append_to_file($config, join "\n", 'global', '    maxconn 100', QuorumRecipes::uri($leader, '--format=haproxy'), '');
 my $haproxy = IPC::Run::start([ 'haproxy', '-db', '-f', $config ], '<', \undef, '&>', "$config.log");
 END { my $status = $?; $haproxy->kill_kill(grace => 1) if $haproxy; $? = $status }
 
@@ -76,7 +67,6 @@ sub printed { return QuorumRecipes::uri($leader, '--format=libpq', '--user=app',
 my %string = (
 	'a host list' => printed(),
 	'HAProxy' => printed('--address=127.0.0.1:5000'),
-	'HAProxy with the SQL check' => printed('--address=127.0.0.1:5002'),
 	'the proxy' => printed('--address=127.0.0.1:' . $standby->port));
 for my $way (sort keys %string)
 {

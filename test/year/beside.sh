@@ -201,14 +201,7 @@ encrypted() {
 # pool n1: start PgBouncer in front of HAProxy, which routes to the leader.  Call it again after a membership change to
 # reconfigure HAProxy.
 pool() {
-	local PATH=$PATH:/usr/sbin server before=()
-	[ -s pgbouncer.ini ] || sql "$(leader)" 'CREATE ROLE haproxy LOGIN' || return
-	# HAProxy's rule must precede initdb's rule for localhost.  Check every time, because a member restored from an
-	# older backup lacks it.
-	for server in $(servers); do
-		grep -q '^host postgres haproxy ' "$server/pg_hba.conf" ||
-			{ sed -i '1i host postgres haproxy 127.0.0.0/8 trust' "$server/pg_hba.conf" && pg_ctl -s -D "$server" reload; }
-	done
+	local PATH=$PATH:/usr/sbin before=()
 	pg_quorum uri -D "$1" -U dba --format=haproxy | sed "s/:5000/:$(quorum_port pool)/" >haproxy.cfg
 	[ ! -s haproxy.pid ] || before=(-sf "$(cat haproxy.pid)")
 	haproxy -D -f haproxy.cfg -p haproxy.pid "${before[@]}" >>pool.log 2>&1 || { cat haproxy.cfg pool.log; return 1; }
