@@ -130,6 +130,33 @@ on_leader(
 my $where = 'SELECT pg_is_in_recovery(), inet_server_port()';
 is(client($near, 'app', $where), "t|$port{$near}[0]\n", 'a client is where it connects to');
 is(ask($leader, "SELECT count(*) FROM pg_roles WHERE rolname = '$role'"), 0, 'no role is made for that');
+
+# Return how often the leader was asked about four logins.  Such a connection ends before it is authorized.  Another
+# connection of a member may be just at that point, so a single one proves nothing.
+sub inquiries_for
+{
+	my ($user, $more) = @_;
+	my $offset = length log_of($leader);
+	client($near, $user, $where, $more) for 1 .. 4;
+	my $log = substr(log_of($leader), $offset);
+	return grep { $log !~ /\[$_\].*connection authorized/ } $log =~ /\[(\d+)\].*identity="quorum_replicator"/g;
+}
+
+sub inquiries_for_failed_logins
+{
+	local $password{app} = 'wrong';
+	return inquiries_for('app', 'dbname=nowhere') + inquiries_for('unknown');
+}
+on_leader('ALTER SYSTEM SET log_connections = on', 'SELECT pg_reload_conf()');
+wait_until('connections are logged', sub { ask($leader, 'SHOW log_connections') eq 'on' });
+cmp_ok(inquiries_for_failed_logins(), '<', 4, 'a failed login causes no connection to the leader');
+ask($near, 'SELECT pg_wal_replay_pause()');
+ask($leader, 'CREATE TABLE unreplayed ()') // die;
+cmp_ok(inquiries_for_failed_logins(), '<', 4, '... nor on a lagging standby, while no session is forwarded');
+cmp_ok(inquiries_for('app'), '>=', 4, '... which asks the leader after a successful login');
+ask($near, 'SELECT pg_wal_replay_resume()');
+on_leader('ALTER SYSTEM RESET log_connections', 'SELECT pg_reload_conf()');
+
 on_leader("ALTER ROLE app SET quorum.connect_to = 'leader'");
 my $keeps_roles = IPC::Run::start(
 	[
@@ -167,9 +194,9 @@ like(
 	'from the leader to a standby');
 is(client($near, 'quiet', $where, 'options=-cquorum.connect_to=standby'),
 	"t|$port{$near}[0]\n", '... where it is one already');
-my $stays = qr/^t\|$port{$near}[0]\nWARNING: .*quorum.connect_to is ignored for privileged role/;
-like(client($near, 'chief', $where, 'options=-cquorum.connect_to=leader'), $stays,
-	'a superuser stays whatever it says');
+my $rejected = qr/^2: .*FATAL:  this standby cannot forward the session to the leader/;
+like(client($near, 'chief', $where, 'options=-cquorum.connect_to=leader'),
+	$rejected, 'a superuser that requests the leader is rejected');
 like(
 	client($leader, 'chief', q{ALTER ROLE copier SET quorum.connect_to = 'leader'}),
 	qr/WARNING: .*is ignored for privileged role "copier"/,
@@ -177,7 +204,17 @@ like(
 is(ask($leader, q{SELECT count(*) FROM quorum.check() WHERE what ~ 'ignored for privileged role "copier"'}),
 	1, 'check() reports an ignored value');
 like(client($near, 'copier', $where, 'options=-cquorum.connect_to=leader'),
-	$stays, '... and a role that can copy all data');
+	$rejected, '... and a role that can copy all data');
+on_leader('ALTER ROLE app CREATEROLE');
+like(client($near, 'app', $where), $rejected, 'a role for the leader gets no session on a standby');
+is(client($near, 'app', $where, "host=127.0.0.1,127.0.0.1 port=$port{$near}[0],$port{$leader}[0]"),
+	"f|$port{$leader}[0]\n", '... and libpq tries its next host');
+is(client($near, 'app', $where, 'options=-cquorum.connect_to=here'), "t|$port{$near}[0]\n", '... unless it asks to');
+like(client($near, 'copier', $where), $rejected, 'a value for a replication role counts');
+like(client($near, 'copier', $where, 'application_name=pg_quorum'), qr/^t\|/, '... except for pg_quorum itself');
+on_leader('ALTER ROLE app NOCREATEROLE', q{ALTER DATABASE postgres SET quorum.connect_to = 'leader'});
+is(client($near, 'chief', $where), "t|$port{$near}[0]\n", "a value for the database does not bind a superuser");
+on_leader('ALTER DATABASE postgres RESET quorum.connect_to');
 like(
 	client($near, 'app', q{SET quorum.connect_to = 'here'}),
 	qr/cannot be changed in a session/,
@@ -325,7 +362,7 @@ like(
 	qr/FATAL:  password authentication failed for user "app"/,
 	'a password that has changed');
 like(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'),
-	$stays, 'a role that can become a superuser now');
+	$rejected, 'a role that can become a superuser now');
 like(client($near, 'wire', $where), qr/FATAL:  role "wire" is not permitted to log in/, 'a role that is locked');
 like(
 	client($near, 'far', 'INSERT INTO t VALUES (1)'),
@@ -352,21 +389,23 @@ is(client($near, $_, $where, 'dbname=tenant'),
 is(client($near, 'far', $where), "t|$port{$near}[0]\n", 'quorum.connect_to = here applies before it is replayed');
 ask($leader, $_) // die
   for "ALTER ROLE far SET quorum.connect_to = 'leader'", 'ALTER ROLE far SET quorum.allow_proxy = off';
+like(client($near, 'far', $where), $rejected, 'quorum.allow_proxy = off prevents forwarding');
 like(
-	client($near, 'far', $where, 'options=-cquorum.connect_to=leader'),
-	qr/^t\|$port{$near}[0]\nWARNING: .*quorum.connect_to is ignored because quorum.allow_proxy is off/,
-	'quorum.allow_proxy = off keeps a role on the member');
-like(
-	client($near, 'far', $where, 'options=-cquorum.allow_proxy=on'),
+	client($leader, 'far', $where, 'options=-cquorum.allow_proxy=on'),
 	qr/permission denied to set parameter/,
 	'a client cannot override quorum.allow_proxy');
+like(client($near, 'far', $where, 'options=-cquorum.allow_proxy=on'), $rejected, '... nor on a standby');
+like(
+	client($leader, 'far', $where, 'options=-cquorum.connect_to=standby'),
+	qr/^f\|.*\nWARNING: .*quorum.connect_to is ignored because quorum.allow_proxy is off/,
+	'... and a reader stays on the leader');
 ask($leader, $_) // die
   for 'ALTER ROLE far RESET quorum.allow_proxy', 'ALTER ROLE wire LOGIN', 'GRANT INSERT ON t TO far';
 ask($near, 'SELECT pg_wal_replay_resume()');
 replayed();
 $password{app} = 'neu';
 is(client($near, 'app', $where), "f|$port{$leader}[0]\n", '... gets in when it is there');
-like(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'), $stays, '... and stays');
+like(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'), $rejected, '... and is still rejected');
 
 on_leader('ALTER DATABASE tenant OWNER TO plain');
 is( client(

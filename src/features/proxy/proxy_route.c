@@ -11,6 +11,7 @@
  *   become one, and roles with REPLICATION are never forwarded.  Monitoring roles and Unix-socket
  *   clients are forwarded only if quorum.connect_to is set for the role, database or connection
  *   (rule J4).
+ * - A standby rejects any other session that requests the leader and cannot be forwarded.
  * - A value of quorum.allow_proxy that the client supplies is never used (rule J14).
  *
  * Runs in client backends.
@@ -40,7 +41,8 @@
 #define ALLOW_PROXY_SETTING		"quorum.allow_proxy"
 
 #define PRIVILEGED_DETAIL \
-	"Sessions of a role that has SUPERUSER, CREATEROLE or REPLICATION, or can become a superuser, are never forwarded."
+	"Sessions of a role that has SUPERUSER, CREATEROLE or REPLICATION, or can become a superuser, are never forwarded. " \
+	"A standby rejects them if they request the leader."
 #define PRIVILEGED_HINT \
 	"Use a connection string that lists all members and has target_session_attrs, as printed by \"pg_quorum uri\"."
 
@@ -81,7 +83,7 @@ pgq_proxy_define_gucs(void)
 							 &pgq_connect_to, PGQ_ROUTE_HERE, connect_to_options, PGC_USERSET, 0,
 							 check_connect_to, NULL, NULL);
 	DefineCustomBoolVariable(ALLOW_PROXY_SETTING, "Allows members to forward sessions to each other.",
-							 "If off, quorum.connect_to is ignored. A client cannot override it.",
+							 "If off, no session is forwarded. A client cannot override it.",
 							 &pgq_allow_proxy, true, PGC_SUSET, 0, NULL, NULL, NULL);
 }
 
@@ -253,6 +255,14 @@ pgq_proxy_is_allowed(const PgqLoginProfile *profile)
 	return profile->allow_proxy && (profile->allow_source != PGC_S_DEFAULT || server_allows_proxy);
 }
 
+/* Return true if a server-wide quorum.connect_to is all that applies to an administrator. */
+static bool
+ignores_server_setting(const PgqLoginProfile *profile, GucSource source)
+{
+	return source < PGC_S_DATABASE &&
+		(profile->is_monitor || MyProcPort->raddr.addr.ss_family == AF_UNIX);
+}
+
 /*
  * Return where this session belongs, given the profile of its role and database.  That is the value
  * of quorum.connect_to, or PGQ_ROUTE_HERE if the session must not be forwarded (rules J4, J14).
@@ -264,10 +274,44 @@ pgq_proxy_route(const PgqLoginProfile *profile)
 	PgqRoute	route = resolve_connect_to(profile, &source);
 
 	if (profile->is_privileged || !pgq_proxy_is_allowed(profile) ||
-		(source < PGC_S_DATABASE &&
-		 (profile->is_monitor || MyProcPort->raddr.addr.ss_family == AF_UNIX)))
+		ignores_server_setting(profile, source))
 		return PGQ_ROUTE_HERE;
 	return route;
+}
+
+/*
+ * Return true if a session may stay on a standby although quorum.connect_to from this source
+ * requests the leader.  A superuser or replication role is bound only by a value for the connection
+ * or, over TCP, for the role.  The sessions of pg_quorum itself must always reach their member.
+ */
+static bool
+is_administrative_session(PgqLoginProfile profile, GucSource source)
+{
+	if (superuser_arg(profile.role) || has_rolreplication(profile.role))
+		return source < (MyProcPort->raddr.addr.ss_family == AF_UNIX ? PGC_S_CLIENT : PGC_S_USER) ||
+			pgq_own_session_has_name(MyProcPort->application_name);
+	pgq_proxy_read_privileges(&profile);
+	return ignores_server_setting(&profile, source);
+}
+
+/*
+ * On a standby, raise FATAL 57P03 for an authenticated session that is not being forwarded although
+ * it requests the leader.  It would otherwise read outdated data (rule J4).
+ */
+void
+pgq_proxy_reject_if_leader_is_required(const PgqLoginProfile *profile)
+{
+	GucSource	source;
+
+	if (OidIsValid(profile->role) && resolve_connect_to(profile, &source) == PGQ_ROUTE_LEADER &&
+		RecoveryInProgress() && !is_administrative_session(*profile, source))
+		ereport(FATAL,
+				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+				 errmsg("this standby cannot forward the session to the leader"),
+				 errdetail("quorum.connect_to requests the leader, but sessions are not forwarded "
+						   "for a privileged role, or if quorum.allow_proxy is off."),
+				 errhint("Connect to the leader, or list all members in the connection string. To "
+						 "use this standby, add \"options=-cquorum.connect_to=here\".")));
 }
 
 /* ---- Warnings about an ignored quorum.connect_to ---- */
