@@ -19,6 +19,62 @@
 
 -- ---- privileges ---------------------------------------------------------------------------------
 
+-- Revoke what default privileges granted when a release before 1.9 created the objects.
+--
+-- No catalog records the origin of a grant, so we look for two traces, for each kind of object.  An ACL
+-- lists its items in the order of their creation, and only default privileges precede our own grant to
+-- pg_monitor.  A dump loses that order, so a default privilege that still exists also counts, if the role
+-- has it on an object for which the manual describes no grant.
+--
+-- Such a role's deliberate grants look the same.  It keeps those that an application needs.  Roles with
+-- REPLICATION keep all, because the members need theirs.
+DO $$
+DECLARE
+	g record;
+BEGIN
+	FOR g IN
+		WITH objects (classid, objid, name, owner, acl, kind, keyword) AS (
+			SELECT tableoid, oid, proname, proowner, proacl, 'f', 'FUNCTION' FROM pg_catalog.pg_proc
+			UNION ALL SELECT tableoid, oid, relname, relowner, relacl, CASE relkind WHEN 'S' THEN 'S' ELSE 'r' END, 'TABLE'
+			FROM pg_catalog.pg_class
+			UNION ALL SELECT tableoid, oid, nspname, nspowner, nspacl, 'n', 'SCHEMA' FROM pg_catalog.pg_namespace
+		), grants AS (
+			SELECT o.*, a.*, i.initprivs @> makeaclitem(a.grantee, a.grantor, a.privilege_type, false) AS is_initial,
+				a.privilege_type IN ('EXECUTE', 'SELECT', 'USAGE') AND
+					o.name = ANY ('{quorum, acquire, renew, release, assert_lease, get_lease, leases, config, config_set}')
+					AS is_for_applications
+			FROM objects o JOIN pg_catalog.pg_depend d USING (classid, objid)
+				JOIN pg_catalog.pg_extension e ON e.tableoid = d.refclassid AND e.oid = d.refobjid
+				JOIN pg_catalog.pg_init_privs i ON i.classoid = o.classid AND i.objoid = o.objid AND i.objsubid = 0,
+				aclexplode(o.acl) WITH ORDINALITY a (grantor, grantee, privilege_type, is_grantable, place)
+			WHERE e.extname = 'pg_quorum' AND d.deptype = 'e'
+		), added AS (
+			SELECT * FROM grants x
+			WHERE NOT is_initial AND NOT is_for_applications AND grantor = owner AND grantee <> owner AND
+				NOT EXISTS (SELECT FROM pg_catalog.pg_roles r WHERE r.oid = x.grantee AND r.rolreplication)
+		), reached AS (
+			SELECT DISTINCT grantee, kind FROM added x
+			WHERE EXISTS (SELECT FROM grants m WHERE (m.classid, m.objid) = (x.classid, x.objid) AND m.is_initial AND
+					m.grantee = 'pg_monitor'::regrole AND m.place > x.place)
+				OR (kind IN ('S', 'n') OR name = ANY ('{skip_loaded, take_replicated, get_restart_turns, deliver_secret,
+						stop_replay, read_data_file, setting_values, hba_rules, restart_steps, rotation}'))
+					AND EXISTS (SELECT FROM pg_catalog.pg_default_acl d WHERE d.defaclobjtype::text = x.kind AND
+						d.defaclacl @> makeaclitem(x.grantee, d.defaclrole, x.privilege_type, false))
+		)
+		SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS grantee,
+			string_agg(format('REVOKE %s ON %s %s FROM %s CASCADE;', privilege_type, keyword,
+				(pg_identify_object(classid, objid, 0)).identity,
+				CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END), ' ') AS statements
+		FROM added JOIN reached USING (grantee, kind) GROUP BY added.grantee
+	LOOP
+		EXECUTE g.statements;
+		RAISE WARNING 'revoked the administrative privileges of role % in schema quorum', g.grantee
+			USING DETAIL = 'ALTER DEFAULT PRIVILEGES had granted them.',
+				HINT = 'If the role needs a view or function, grant it again.';
+	END LOOP;
+END
+$$;
+
 -- Default privileges have applied to each object that this command has created, also in the scripts of
 -- earlier releases.  Revoke them there.  On older objects they cannot be told from a user's own grants.
 --

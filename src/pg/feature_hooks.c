@@ -164,6 +164,7 @@ pgq_features_ensure_http_server(void)
 void
 pgq_features_validate_broadcast(const char *payload)
 {
+	pgq_hba_validate_added_rules(payload);
 	pgq_canary_test_change(payload);
 }
 

@@ -95,7 +95,36 @@ SQL
 	is($after =~ s/^now.*"An app"=X\/.*\n//mgr, $named, "$version: an update ignores default privileges");
 }
 
-# An installation of 1.8 has granted them, and recorded them as initial privileges.
+# An installation of 1.8 has granted them.  The update finds them also if the default privileges are gone, or if a
+# dump has changed the order of the grants.
+my %traces = (
+	'are unchanged' => '',
+	'were revoked' =>
+	  join('', map { qq{ALTER DEFAULT PRIVILEGES REVOKE ALL ON $_ FROM "An app";} } qw(FUNCTIONS TABLES SCHEMAS)),
+	'were restored' => q{UPDATE pg_proc SET proacl = ARRAY(SELECT a FROM unnest(proacl) a ORDER BY a::text ~ 'An app')
+		WHERE pronamespace = 'quorum'::regnamespace});
+for my $case (sort keys %traces)
+{
+	my $after = $node->safe_psql('postgres', ($defaults =~ s/, pg_monitor//gr) . <<"SQL");
+SET client_min_messages = error;
+CREATE EXTENSION pg_quorum VERSION '1.8';
+GRANT EXECUTE ON FUNCTION quorum.switchover, quorum.read_data_file(text) TO kept;
+$traces{$case};
+ALTER EXTENSION pg_quorum UPDATE;
+$effective
+SQL
+	is( join(' ', $after =~ /^now\|\w+ (?:quorum\.)?(\w+).*\|"An app"=/mg),
+		'acquire assert_lease config_set get_lease release renew quorum config leases',
+		"the update revokes default privileges that $case");
+	is(join(' ', $after =~ /quorum\.(\w+).*\|kept=/g), 'read_data_file switchover', '... and no deliberate grant');
+	like(
+		($node->psql('postgres', q{SET ROLE kept; SELECT quorum.read_data_file('PG_VERSION')}))[2],
+		qr/must be superuser or have the REPLICATION attribute/,
+		'a grant alone does not allow reading data files');
+	$node->safe_psql('postgres', $reset);
+}
+
+# The query in the release notes revokes the rest.
 my ($revokes) =
   slurp_file("$FindBin::RealBin/../../docs/releases.md") =~ /^### Check default privileges.*?```sql\n(.*?)```/ms;
 $node->safe_psql('postgres', $defaults =~ s/ WITH GRANT OPTION//gr . <<'SQL');

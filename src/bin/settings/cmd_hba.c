@@ -39,6 +39,7 @@ static const char help[] =
 "      --before=RULE      place the rules before this cluster-wide rule\n\n"
 COMMON_HELP
 "\nCluster-wide rules are the last lines of pg_hba.conf, so a member's own lines take precedence.\n"
+"A \"reject\" rule is refused if an earlier line would accept some of its clients.\n"
 "Changes need a superuser: use -D on a member's host, or name one with -U.\n\n"
 "Exit codes: 0 success, 1 refused or a member lacks a rule, 2 no leader,\n"
 "3 no member reachable, 4 invalid options.\n";
@@ -149,7 +150,7 @@ warn_hidden_rule(const Survey *survey, PGresult *const *findings, int member, in
 	if (is_true(result_field(findings[member], row, "completely")))
 		pg_log_warning("rule \"%s\" has no effect in pg_hba.conf of these members: %s", rule, members);
 	else
-		pg_log_warning("rule \"%s\" does not reject all matching connections on these members: %s", rule, members);
+		pg_log_warning("rule \"%s\" may not reject all matching connections on these members: %s", rule, members);
 	pg_log_warning_detail("The earlier rule \"%s\" takes precedence.", hidden_by);
 	if (find_rule(cluster_rules, hidden_by) >= 0 && !config_hba_rules_equal(rule, hidden_by))
 		pg_log_warning_hint("To change the order: %s",

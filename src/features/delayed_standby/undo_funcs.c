@@ -14,6 +14,7 @@
 #include "miscadmin.h"
 #include "storage/ipc.h"
 
+#include "base/caller_check.h"
 #include "base/guc.h"
 #include "delayed.h"
 #include "sql/sql.h"
@@ -317,6 +318,7 @@ pgq_stop_replay(PG_FUNCTION_ARGS)
 	XLogRecPtr	lsn = PG_GETARG_LSN(0);
 	uint32		owner_pid = 0;
 
+	pgq_require_superuser_or_replication("pause delayed replay");
 	(void) pgq_delayed_check_is_delayed_standby(ERROR);
 	if (session_owns_stop_point() && pg_atomic_read_u64(&pgq_delayed->stop_lsn) == lsn)
 	{

@@ -19,9 +19,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "access/xact.h"
 #include "miscadmin.h"
 #include "storage/fd.h"
 #include "storage/lwlock.h"
+#include "utils/memutils.h"
 
 #include "base/compat.h"
 #include "base/files.h"
@@ -36,11 +38,16 @@
 
 #define RULES_FILE	"pg_quorum.hba"	/* relative to the data directory */
 
+/* The rules that transaction added_xid has added, as String nodes in its TopTransactionContext. */
+static List *added_rules = NIL;
+static TransactionId added_xid = InvalidTransactionId;
+
 static void validate_rule_syntax(const char *path);
 static char *resolve_hba_path(void);
 static char *replace_managed_block(const char *text, const char *rules, const char *file);
 static bool replace_preserving_mode(const char *path, const char *text);
-static void validate_file_with_rules(const char *path, const char *contents, const char *rules);
+static void validate_file_with_rules(const char *path, const char *contents, const char *rules,
+									 const List *added);
 static char *join_rules(const List *settings);
 
 /*
@@ -63,7 +70,8 @@ pgq_hba_has_file_reference(const char *rule)
  *
  * It must be a single line that this server can parse, both on its own and as part of the complete
  * file.  It must not refer to a file, which could differ between hosts, or contain a password,
- * which would end up in every copy of the data.
+ * which would end up in every copy of the data.  No own line of this server may hide a "reject"
+ * rule.
  */
 void
 pgq_hba_validate_rule(const char *rule)
@@ -114,7 +122,11 @@ pgq_hba_validate_rule(const char *rule)
 	PG_END_TRY();
 	path = resolve_hba_path();
 	validate_file_with_rules(path, pgq_text_file_read(path),
-							 psprintf("%s%s\n", join_rules(pgq_broadcast_last_items()), rule));
+							 psprintf("%s%s\n", join_rules(pgq_broadcast_last_items()), rule), NIL);
+
+	/* Its position among the cluster-wide rules is not known yet, but our own lines precede it. */
+	validate_file_with_rules(path, pgq_text_file_read(path), psprintf("%s\n", rule),
+							 list_make1(makeString(pstrdup(rule))));
 }
 
 /*
@@ -126,7 +138,34 @@ pgq_hba_validate_file_with_rules(const List *settings)
 {
 	char	   *path = resolve_hba_path();
 
-	validate_file_with_rules(path, pgq_text_file_read(path), join_rules(settings));
+	validate_file_with_rules(path, pgq_text_file_read(path), join_rules(settings), NIL);
+}
+
+/* Remember for pgq_hba_validate_added_rules() that the current transaction has added this rule. */
+void
+pgq_hba_remember_added_rule(const char *rule)
+{
+	List	   *earlier = added_xid == GetTopTransactionId() ? added_rules : NIL;
+	MemoryContext caller = MemoryContextSwitchTo(TopTransactionContext);
+
+	added_rules = lappend(earlier, makeString(pstrdup(rule)));
+	added_xid = GetTopTransactionId();
+	MemoryContextSwitchTo(caller);
+}
+
+/*
+ * Raise an error if this transaction has added a "reject" rule that an earlier rule in the
+ * broadcast payload hides.  Called at pre-commit, when the order is final.
+ */
+void
+pgq_hba_validate_added_rules(const char *payload)
+{
+	char	   *path = resolve_hba_path();
+
+	if (added_xid == GetTopTransactionId())
+		validate_file_with_rules(path, pgq_text_file_read(path),
+								 join_rules(pgq_broadcast_parse_items(pstrdup(payload))),
+								 added_rules);
 }
 
 /*
@@ -301,19 +340,22 @@ report_unwritable_file(const char *path)
 
 /*
  * Raise an error if the pg_hba.conf at "path" cannot be written, or could no longer be loaded with
- * these cluster-wide rules.  A file that is already invalid is not blamed on the rules.
+ * these cluster-wide rules.  A file that is already invalid is not blamed on the rules.  Also
+ * raise an error if one of the rules in "added" is a hidden "reject" rule.
  *
  * "contents" is the current text of the file; if it is NULL, nothing is checked.  The test copy is
  * created next to the original, because included files are looked up relative to that directory.
  */
 static void
-validate_file_with_rules(const char *path, const char *contents, const char *rules)
+validate_file_with_rules(const char *path, const char *contents, const char *rules,
+						 const List *added)
 {
 	char	   *temp_path = psprintf("%s.pg_quorum_%d", path, MyProcPid);
 	char	   *file = psprintf(RULES_FILE "_%d", MyProcPid);
 	char		problem[QUORUM_REASON_SIZE];
 	bool		written;
 	bool		usable;
+	const List *lines;
 
 	if (contents == NULL)
 		return;
@@ -325,6 +367,7 @@ validate_file_with_rules(const char *path, const char *contents, const char *rul
 		pgq_file_replace(temp_path, contents, strlen(contents));
 	usable = written &&
 		(pgq_preflight_check_hba(temp_path, problem) || !pgq_preflight_check_hba(path, NULL));
+	lines = usable && added != NIL ? pgq_hba_parse_file(temp_path) : NIL;
 	(void) unlink(temp_path);
 	if (PGQ_HBA_INCLUDES)
 		(void) unlink(file);
@@ -335,6 +378,7 @@ validate_file_with_rules(const char *path, const char *contents, const char *rul
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("this server could not load pg_hba.conf after adding the cluster-wide access rules"),
 				 errdetail("%s.", problem)));
+	pgq_hba_require_reject_rules_in_force(lines, rules, added);
 }
 
 /*
@@ -396,7 +440,7 @@ pgq_hba_file_write_rules(const List *settings, const List *written)
 	changed = PGQ_HBA_INCLUDES && strcmp(included != NULL ? included : "", rules) != 0;
 	if (!changed && strcmp(text, contents) == 0)
 		return false;
-	validate_file_with_rules(path, contents, rules);
+	validate_file_with_rules(path, contents, rules, NIL);
 	if (changed && !pgq_file_replace(RULES_FILE, rules, strlen(rules)))
 		report_unwritable_file(RULES_FILE);
 	if (strcmp(text, contents) != 0 && !replace_preserving_mode(path, text))

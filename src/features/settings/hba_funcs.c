@@ -14,6 +14,7 @@
 #include "utils/builtins.h"
 
 #include "auth/auth.h"
+#include "base/caller_check.h"
 #include "settings.h"
 #include "sql/sql.h"
 
@@ -74,6 +75,7 @@ pgq_hba_add(PG_FUNCTION_ARGS)
 		(void) modify_hba_rules_table("UPDATE quorum.hba_rules SET added_at = pg_catalog.clock_timestamp()"
 									  " WHERE rule OPERATOR(pg_catalog.=) $1", rule);
 	}
+	pgq_hba_remember_added_rule(rule);
 	PG_RETURN_VOID();
 }
 
@@ -154,7 +156,7 @@ pgq_hba_move(PG_FUNCTION_ARGS)
 Datum
 pgq_hba_try(PG_FUNCTION_ARGS)
 {
-	pgq_require_superuser_or_replication();
+	pgq_require_superuser_or_replication(PGQ_TEST_CONFIGURATION);
 	pgq_hba_validate_rule(pgq_text_arg(fcinfo, 0, "rule"));
 	PG_RETURN_VOID();
 }

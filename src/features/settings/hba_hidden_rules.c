@@ -6,19 +6,23 @@
  * line matches all of its connections.  A "reject" rule is also reported if an earlier line accepts
  * some of its connections, because the operator would believe that those clients are locked out.
  *
- * The comparison is textual and conservative: role membership, regular expressions, host names and
- * keywords such as "samenet" are not resolved, and count only if both lines have the same text.
- * Runs in the backend that calls quorum.get_hidden_hba_rules().
+ * Such a "reject" rule cannot be added.  Regular expressions, host names, keywords such as "samenet"
+ * and the members of two groups are not compared: they hide a rule completely only if both lines
+ * have the same text, and otherwise may hide a part of it.  Runs in backends.
  */
 #include "postgres.h"
 
 #include "funcapi.h"
 #include "storage/fd.h"
+#include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/tuplestore.h"
 
+#include "base/caller_check.h"
 #include "base/compat.h"
+#include "base/conninfo.h"
+#include "base/guc.h"
 #include "base/valid_text.h"
 #include "settings.h"
 
@@ -76,6 +80,32 @@ token_includes(const AuthToken *outer, const AuthToken *inner, bool databases)
 		(!is_keyword(inner, "all") && strcmp(outer->string, inner->string) == 0);
 }
 
+static bool
+is_group(const AuthToken *token)
+{
+	return !token->quoted && token->string[0] == '+';
+}
+
+/* Return true if one database or role entry may match a connection that another one names. */
+static bool
+token_may_match(const AuthToken *pattern, const AuthToken *other, bool databases)
+{
+	Oid			role;
+
+	if (token_includes(pattern, other, databases))
+		return true;
+	if (databases)
+		return !is_keyword(other, "replication") &&
+			(pattern->string[0] == '/' || is_keyword(pattern, "sameuser") ||
+			 is_keyword(pattern, "samerole") || is_keyword(pattern, "samegroup"));
+	if (!is_group(pattern))
+		return pattern->string[0] == '/';
+	role = get_role_oid(other->string, true);
+	return is_group(other) ||
+		(OidIsValid(role) &&
+		 is_member_of_role_nosuper(role, get_role_oid(pattern->string + 1, true)));
+}
+
 /* Compare the database fields, or the role fields, of two lines. */
 static Coverage
 compare_names(const List *earlier, const List *later, bool databases)
@@ -92,7 +122,8 @@ compare_names(const List *earlier, const List *later, bool databases)
 		foreach(given, earlier)
 		{
 			included |= token_includes(lfirst(given), lfirst(wanted), databases);
-			some |= included || token_includes(lfirst(wanted), lfirst(given), databases);
+			some |= token_may_match(lfirst(given), lfirst(wanted), databases) ||
+				token_may_match(lfirst(wanted), lfirst(given), databases);
 		}
 		all &= included;
 	}
@@ -119,6 +150,12 @@ address_includes(const HbaLine *outer, const HbaLine *inner)
 		pg_range_sockaddr(&inner->mask, &outer->mask, &outer->mask);
 }
 
+static bool
+has_numeric_address(const HbaLine *line)
+{
+	return line->ip_cmp_method == ipCmpMask && line->hostname == NULL;
+}
+
 static Coverage
 compare_lines(const HbaLine *earlier, const HbaLine *later)
 {
@@ -126,7 +163,8 @@ compare_lines(const HbaLine *earlier, const HbaLine *later)
 	Coverage	databases = compare_names(earlier->databases, later->databases, true);
 	Coverage	roles = compare_names(earlier->roles, later->roles, false);
 	Coverage	addresses = address_includes(earlier, later) ? COVERS_ALL :
-		address_includes(later, earlier) ? COVERS_SOME : COVERS_NONE;
+		address_includes(later, earlier) || !has_numeric_address(earlier) ||
+		!has_numeric_address(later) ? COVERS_SOME : COVERS_NONE;
 
 	return Min(Min(types, databases), Min(roles, addresses));
 }
@@ -158,6 +196,114 @@ find_hiding_line(const List *earlier, const HbaLine *rule, bool *completely)
 	return found;
 }
 
+/* Return the valid lines of a pg_hba.conf file as a list of HbaLine, or raise an error. */
+List *
+pgq_hba_parse_file(const char *path)
+{
+	FILE	   *file = pgq_hba_open(path);
+	List	   *tokenized = NIL;
+	List	   *lines = NIL;
+	ListCell   *cell;
+
+	if (file == NULL)
+		ereport(ERROR,
+				(errcode_for_file_access(),
+				 errmsg("could not open file \"%s\": %m", path)));
+	pgq_hba_read(path, file, &tokenized);
+	foreach(cell, tokenized)
+	{
+		TokenizedAuthLine *tokens = lfirst(cell);
+		HbaLine    *line = tokens->err_msg == NULL ? parse_hba_line(tokens, DEBUG3) : NULL;
+
+		if (line != NULL)
+			lines = lappend(lines, line);
+	}
+	pgq_hba_close(file);
+	return lines;
+}
+
+/* Return true for the lines with which initdb accepts all roles from the server's own host. */
+static bool
+is_default_loopback_line(const HbaLine *line)
+{
+	const struct sockaddr_in *address = (const struct sockaddr_in *) &line->addr;
+	const struct sockaddr_in *mask = (const struct sockaddr_in *) &line->mask;
+
+	if (!is_keyword(linitial(line->roles), "all"))
+		return false;
+	if (line->addr.ss_family == AF_INET6)
+		return IN6_IS_ADDR_LOOPBACK(&((const struct sockaddr_in6 *) &line->addr)->sin6_addr);
+	return address->sin_addr.s_addr == htonl(INADDR_LOOPBACK) &&
+		mask->sin_addr.s_addr == UINT32_MAX;
+}
+
+/* Return true if the line matches only the roles with which members connect to each other. */
+static bool
+is_for_members(const HbaLine *line)
+{
+	char		user[NAMEDATALEN];
+	AuthToken	roles[] = {{.string = user}, {.string = PGQ_PROXY_ROLE}};
+
+	pgq_conninfo_get_value(pgq_conninfo, "user", user, sizeof(user));
+	return compare_names(list_make2(&roles[0], &roles[1]), line->roles, false) == COVERS_ALL;
+}
+
+/*
+ * Return true if an earlier line that accepts clients is an intended exception to a "reject" rule:
+ * the members' access or the host's own, unless the rule is about just that, or a narrower rule
+ * that is added together with it.
+ */
+static bool
+is_exception(const HbaLine *line, const HbaLine *rule, const char *rules, const List *added)
+{
+	if (is_for_members(line) && !is_for_members(rule))
+		return true;
+	if (strstr(rules, line->rawline) == NULL)
+		return is_default_loopback_line(line) && !address_includes(line, rule);
+	return list_member(added, makeString(line->rawline)) &&
+		compare_lines(rule, line) == COVERS_ALL && compare_lines(line, rule) != COVERS_ALL;
+}
+
+/*
+ * Raise an error if an earlier line may accept a client of a "reject" rule that is being added.
+ * "lines" is from pgq_hba_parse_file(), "rules" is the text of the cluster-wide rules among them,
+ * and "added" lists those being added, as String nodes.
+ */
+void
+pgq_hba_require_reject_rules_in_force(const List *lines, const char *rules, const List *added)
+{
+	ListCell   *cell;
+
+	foreach(cell, lines)
+	{
+		const HbaLine *rule = lfirst(cell);
+
+		if (rule->auth_method != uaReject || !list_member(added, makeString(rule->rawline)))
+			continue;
+		for (int i = 0; i < foreach_current_index(cell); i++)
+		{
+			const HbaLine *line = list_nth(lines, i);
+			Coverage	coverage = compare_lines(line, rule);
+
+			if (line->auth_method == uaReject && coverage == COVERS_ALL)
+				break;
+			if (line->auth_method != uaReject && coverage != COVERS_NONE &&
+				!is_exception(line, rule, rules, added))
+				ereport(ERROR,
+						(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+						 errmsg("rule \"%s\" would not reject all matching connections", rule->rawline),
+						 strstr(rules, line->rawline) != NULL ?
+						 errdetail("The earlier rule \"%s\" takes precedence.", line->rawline) :
+						 errdetail("Line %d of this member's pg_hba.conf takes precedence.", line->linenumber),
+						 strstr(rules, line->rawline) != NULL ?
+						 errhint("Add the rule with --first. To keep exceptions, add them and the "
+								 "rule together with --first and --file.") :
+						 errhint("A member's own lines precede the cluster-wide rules. Edit its "
+								 "pg_hba.conf, or narrow the rule.")));
+		}
+	}
+}
+
 /*
  * SQL function quorum.get_hidden_hba_rules(): return a row for each cluster-wide rule that an
  * earlier line of this server's pg_hba.conf hides.  Requires a superuser or REPLICATION, because
@@ -167,29 +313,19 @@ Datum
 pgq_get_hidden_hba_rules(PG_FUNCTION_ARGS)
 {
 	const ReturnSetInfo *result = (const ReturnSetInfo *) fcinfo->resultinfo;
-	List	   *lines = NIL;
+	List	   *lines;
 	List	   *earlier = NIL;
 	ListCell   *cell;
-	FILE	   *file;
 
-	pgq_require_superuser_or_replication();
+	pgq_require_superuser_or_replication(PGQ_TEST_CONFIGURATION);
 	InitMaterializedSRF(fcinfo, 0);
-	file = pgq_hba_open(HbaFileName);
-	if (file == NULL)
-		ereport(ERROR,
-				(errcode_for_file_access(),
-				 errmsg("could not open file \"%s\": %m", HbaFileName)));
-	pgq_hba_read(HbaFileName, file, &lines);
+	lines = pgq_hba_parse_file(HbaFileName);
 	foreach(cell, lines)
 	{
-		TokenizedAuthLine *tokens = lfirst(cell);
-		HbaLine    *rule = tokens->err_msg == NULL ? parse_hba_line(tokens, DEBUG3) : NULL;
-		const HbaLine *hiding;
+		HbaLine    *rule = lfirst(cell);
 		bool		completely;
+		const HbaLine *hiding = find_hiding_line(earlier, rule, &completely);
 
-		if (rule == NULL)
-			continue;
-		hiding = find_hiding_line(earlier, rule, &completely);
 		if (hiding != NULL && pgq_hba_file_has_rule(rule->rawline))
 		{
 			Datum		values[] = {CStringGetTextDatum(rule->rawline),
@@ -200,6 +336,5 @@ pgq_get_hidden_hba_rules(PG_FUNCTION_ARGS)
 		}
 		earlier = lappend(earlier, rule);
 	}
-	pgq_hba_close(file);
 	return (Datum) 0;
 }

@@ -75,6 +75,10 @@ extern void pgq_hba_validate_rule(const char *rule);
 
 extern void pgq_hba_validate_file_with_rules(const List *settings);
 
+extern void pgq_hba_remember_added_rule(const char *rule);
+
+extern void pgq_hba_validate_added_rules(const char *payload);
+
 extern bool pgq_hba_file_write_rules(const List *settings, const List *written);
 
 extern bool pgq_hba_rules_equal(const List *one, const List *other);
@@ -84,6 +88,13 @@ extern void pgq_hba_file_serialize_rules(StringInfo text);
 extern bool pgq_hba_file_has_rule(const char *rule);
 
 extern const char *pgq_hba_file_missing_marker(void);
+
+/* ---- hba_hidden_rules.c ------------------------------------------------ */
+
+extern List *pgq_hba_parse_file(const char *path);
+
+extern void pgq_hba_require_reject_rules_in_force(const List *lines, const char *rules,
+												  const List *added);
 
 /* ---- secret_delivery.c -------------------------------------------------------------- */
 
@@ -164,7 +175,11 @@ extern void pgq_settings_require_known(const char *name);
 
 extern void pgq_settings_exit_if_declaration_trial(void);
 
-extern void pgq_require_superuser_or_replication(void);
+/*
+ * The SQL functions that do this are granted to pg_monitor, so that the replication role can call
+ * them.  Their errors may quote files on this host, which other members of pg_monitor must not see.
+ */
+#define PGQ_TEST_CONFIGURATION	"test settings and access rules"
 
 /* ---- tablespace_check.c ------------------------------------------------------ */
 

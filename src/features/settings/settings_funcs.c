@@ -20,6 +20,7 @@
 #include "utils/guc.h"
 
 #include "auth/auth.h"
+#include "base/caller_check.h"
 #include "base/compat.h"
 #include "base/config_file.h"
 #include "preflight/preflight.h"
@@ -384,7 +385,7 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 	bool	   *nulls[2];
 	int			counts[2];
 
-	pgq_require_superuser_or_replication();
+	pgq_require_superuser_or_replication(PGQ_TEST_CONFIGURATION);
 	for (int i = 0; i < 2; i++)
 		deconstruct_array(PG_GETARG_ARRAYTYPE_P(i), TEXTOID, -1, false, TYPALIGN_INT, &columns[i],
 						  &nulls[i], &counts[i]);

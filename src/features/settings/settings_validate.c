@@ -36,22 +36,6 @@ validate_setting_value(const PgqBroadcastItem *setting)
 }
 
 /*
- * Raise an error unless the current user is a superuser or has REPLICATION.
- *
- * The SQL functions that test settings and pg_hba.conf rules are granted to pg_monitor so that the
- * replication role can call them.  Their error messages may quote files on this host, which other
- * members of pg_monitor must not see.
- */
-void
-pgq_require_superuser_or_replication(void)
-{
-	if (!superuser() && !has_rolreplication(GetUserId()))
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("must be superuser or have the REPLICATION attribute to test settings and access rules")));
-}
-
-/*
  * Raise an error if this server could not start with the given changes (a list of PgqBroadcastItem)
  * made to postgresql.auto.conf.  A NULL value stands for removing the line.  Nothing is modified.
  */

@@ -22,6 +22,7 @@
 #include "utils/fmgroids.h"
 #include "utils/syscache.h"
 
+#include "base/caller_check.h"
 #include "base/compat.h"
 #include "base/damage_marker_files.h"
 #include "datadir/rejoin_data_files.h"
@@ -60,7 +61,8 @@ is_data_file(const char *path)
 
 /*
  * SQL function quorum.read_data_file(), with one or four arguments.  Behaves like
- * pg_read_binary_file(), but raises an error for a file outside PostgreSQL's own directories.
+ * pg_read_binary_file(), but raises an error for a file outside PostgreSQL's own directories.  The
+ * caller needs REPLICATION, because the files of all databases are readable.
  */
 Datum
 pgq_read_data_file(PG_FUNCTION_ARGS)
@@ -68,6 +70,7 @@ pgq_read_data_file(PG_FUNCTION_ARGS)
 	char	   *path = text_to_cstring(PG_GETARG_TEXT_PP(0));
 	FmgrInfo	builtin;
 
+	pgq_require_superuser_or_replication("read data files");
 	if (!is_data_file(path))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
