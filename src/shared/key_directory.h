@@ -2,15 +2,19 @@
  * key_directory.h
  *	  Names of the files that hold a member's secrets, relative to its data directory.
  *
- * pg_basebackup, pgBackRest and Barman skip every name that starts with "pgsql_tmp", so the key
- * directory is not in their backups.  WAL-G copies it, and so does a pg_rewind that we have not
- * started (docs/backup.md).  PostgreSQL removes such names at startup only below base/ and in
- * tablespaces.
+ * pg_basebackup, pgBackRest and Barman skip every name that starts with "pgsql_tmp", but WAL-G
+ * skips only that exact name.  The key directory is therefore in a directory "pgsql_tmp", and its
+ * documented name is a symbolic link.  PostgreSQL removes such names at startup only below base/
+ * and in tablespaces.
  */
 #ifndef PGQ_KEY_DIRECTORY_H
 #define PGQ_KEY_DIRECTORY_H
 
+#include <stdbool.h>
+
 #define PGQ_KEY_DIR				"pgsql_tmp.quorum"
+#define PGQ_KEY_DIR_PARENT		"pgsql_tmp"
+#define PGQ_KEY_DIR_TARGET		PGQ_KEY_DIR_PARENT "/" PGQ_KEY_DIR
 #define PGQ_KEY_DIR_SECRET		PGQ_KEY_DIR "/secret"
 #define PGQ_KEY_DIR_PASSFILE	PGQ_KEY_DIR "/pgpass"
 #define PGQ_KEY_DIR_SERVER_PEM	PGQ_KEY_DIR "/server.pem"	/* certificate and private key */
@@ -43,5 +47,7 @@
 #define PGQ_KEY_DIR_README_TEXT \
 	"Do not delete this directory: it is not temporary.  It holds the secrets of this\n" \
 	"pg_quorum member.  Its name keeps it out of base backups.  See docs/security.md.\n"
+
+extern bool pgq_key_directory_link(const char *data_directory);
 
 #endif							/* PGQ_KEY_DIRECTORY_H */

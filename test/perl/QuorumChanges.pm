@@ -169,7 +169,7 @@ change('password-file-readable', qr/password/, mode(0644, "$KEYS/pgpass"));
 change('password-file-outdated', qr/password/, written("$KEYS/pgpass", "*:*:*:$ROLE:outdated\n"));
 change('certificate-removed', qr/certificate|SSL/, removed("$KEYS/server.pem"));
 change('root-certificate-emptied', qr/certificate/, written("$KEYS/root.crt", ''), repaired => "$KEYS/root.crt");
-change('key-directory-removed', qr/secret|password/, removed($KEYS));
+change('key-directory-removed', qr/secret|password/, removed("{pgsql_tmp,$KEYS}"));
 
 # ---- files: the configuration ----
 

@@ -115,6 +115,40 @@ like(
 	qr/permission denied for function/,
 	'... nor with another function');
 
+# ---- the place of the key directory --------------------------------------------------------
+
+# Return the files with the secret, except those in a directory with this exact name.
+sub copies_of_secret
+{
+	my ($number, $skipped) = @_;
+	my ($secret) = slurp_file(key_file($number, 'secret')) =~ /([0-9a-f]{64})/;
+	return (run_it('grep', '-rlF', $secret, "--exclude-dir=$skipped", directory($number)))[1];
+}
+
+like(copies_of_secret(3, 'base'), qr{/secret$}, 'a member has the secret');
+is(copies_of_secret($_, 'pgsql_tmp'), '', "n$_ has it only in a directory that WAL-G skips") for 2, 3;
+ok(-l directory(1) . '/pgsql_tmp.quorum', '... and init creates that directory too');
+is(copies_of_secret(3, 'pgsql_tmp.quorum'), '', '... and that the documented option of tar excludes');
+
+my $keys = directory(3) . '/pgsql_tmp.quorum';
+my $moved = directory(3) . '/pgsql_tmp/pgsql_tmp.quorum';
+for my $case (
+	[ 'the directory of release 1.9', sub { rename $moved, $keys } ],
+	[ 'a directory copied from another member', sub { system('cp', '-a', $moved, $keys) == 0 } ],
+	[ 'an interrupted move', sub { 1 } ],
+	[ 'a broken link', sub { symlink 'pgsql_tmp.quorum', $keys } ])
+{
+	succeeds('pg_ctl', '-D', directory(3), '-w', 'stop');
+	(unlink($keys) && $case->[1]->()) or die "$case->[0]: $!\n";
+	start(3);
+	ok(-l $keys && -s "$keys/pgpass" && copies_of_secret(3, 'pgsql_tmp') eq '', "a start repairs $case->[0]");
+}
+succeeds('pg_ctl', '-D', directory(3), '-w', 'stop');
+(unlink($keys) && rename($moved, $keys) && mkdir($moved) && mkdir("$moved/obstacle")) or die "obstacle: $!\n";
+start(3);
+like(log_of(3), qr/WARNING: .*could not move directory/, 'a member starts even if it cannot move its keys');
+wait_until('n3 streams again', sub { (ask(3, 'SELECT status FROM pg_stat_wal_receiver') // '') eq 'streaming' });
+
 # ---- a base backup -------------------------------------------------------------------------
 
 succeeds('pg_basebackup', '-D', directory(4), '-c', 'fast', '-h', $sockets, '-p', $port{1}[0]);
@@ -127,7 +161,7 @@ start(4);
 like(as_member(4, 'SELECT 1'), qr/certificate verify failed/, 'a server that runs on it cannot pose as a member');
 kill_node(4);
 append_to_file(directory(4) . '/postgresql.auto.conf', "shared_preload_libraries = ''\n");
-succeeds('rm', '-r', key_file(4, ''));
+succeeds('rm', '-r', glob directory(4) . '/pgsql_tmp*');
 start(4);
 is(ask(4, 'SHOW ssl'), 'off', 'it also starts without the library');
 kill_node(4);
@@ -161,7 +195,7 @@ like(
 	'... and the old token is useless');
 
 my %saved = map { $_ => slurp_file(key_file(3, $_)) } qw(secret pgpass);
-succeeds('rm', '-r', key_file(3, ''));
+succeeds('rm', '-r', glob directory(3) . '/pgsql_tmp*');
 like(
 	ask(3, q{SELECT string_agg(c::text, ' ') FROM quorum.check() c WHERE severity = 'error'}),
 	qr/secret file cannot be read/,
@@ -169,7 +203,7 @@ like(
 ok(wait_until('new certificates', sub { -e key_file(3, 'root.crt') && as_member(3, 'SELECT 1') eq "1\n" }),
 	'... and the member writes its certificates again');
 kill_node(3);
-succeeds('rm', '-r', key_file(3, ''));
+succeeds('rm', '-r', glob directory(3) . '/pgsql_tmp*');
 start(3);
 ok( wait_until('the reason', sub { (ask(3, 'SELECT reason FROM quorum.status') // '') =~ /secret/ }),
 	'a stopped member starts without the directory, and reports the missing secret');

@@ -193,7 +193,7 @@ works('n2 does not vote', 'set', 'n2', '--kind=learner', @n1);
 kill_node(2);
 system_or_bail('rm', '-r', directory(2));
 system_or_bail('cp', '-a', "$token.backup", directory(2));
-system_or_bail('cp', '-a', directory(1) . '/pgsql_tmp.quorum', directory(2));
+system_or_bail('cp', '-aL', directory(1) . '/pgsql_tmp.quorum', directory(2));
 append_to_file(directory(2) . '/postgresql.auto.conf', $own_settings);
 system_or_bail('pg_ctl', 'start', '-D', directory(2), '-l', directory(2) . '/server.log');
 like(

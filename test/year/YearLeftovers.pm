@@ -128,7 +128,7 @@ sub open_to_others
 
 my $known =
   qr/^(?:base|global|pg_(?:commit_ts|dynshmem|logical|multixact|notify|replslot|serial|snapshots|stat|stat_tmp|subtrans|tblspc|twophase|wal|xact)|PG_VERSION|postgresql(?:\.auto)?\.conf|pg_hba\.conf|pg_ident\.conf
-	|postmaster\.(?:opts|pid)|standby\.signal|backup_label\.old|backup_manifest|current_logfiles|server\.log(?:\.1)?|pg_quorum|pgsql_tmp\.quorum|root\.crt|server\.(?:crt|key))$/x;
+	|postmaster\.(?:opts|pid)|standby\.signal|backup_label\.old|backup_manifest|current_logfiles|server\.log(?:\.1)?|pg_quorum|pgsql_tmp(?:\.quorum)?|root\.crt|server\.(?:crt|key))$/x;
 
 # Files that only newer releases of PostgreSQL have, and the first such release.
 my %known_since = ('pg_quorum.hba' => 16, 'pg_hosts.conf' => 19);

@@ -95,11 +95,9 @@ key_directory_create(const char *directory)
 {
 	char	   *path = resolve_in_directory(directory, PGQ_KEY_DIR);
 
-	if (mkdir(path, S_IRWXU) != 0 && errno != EEXIST)
+	if (!pgq_key_directory_link(directory) && !file_exists(path))
 		pg_fatal("could not create directory \"%s\": %m", path);
 	file_write_secret(resolve_in_directory(directory, PGQ_KEY_DIR_README), PGQ_KEY_DIR_README_TEXT);
-	if (fsync_parent_path(path) != 0)
-		exit(EXIT_DEGRADED);
 }
 
 /*
@@ -110,6 +108,8 @@ void
 member_keys_remove(const char *directory)
 {
 	(void) remove_tree(resolve_in_directory(directory, PGQ_KEY_DIR));
+	(void) remove_tree(resolve_in_directory(directory, PGQ_KEY_DIR_TARGET));
+	(void) rmdir(resolve_in_directory(directory, PGQ_KEY_DIR_PARENT));
 	(void) remove_tree(resolve_in_directory(directory, PGQ_PLAIN_SECRET));
 	(void) remove_tree(resolve_in_directory(directory, PGQ_PLAIN_PASSFILE));
 }

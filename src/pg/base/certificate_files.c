@@ -79,8 +79,10 @@ pgq_key_directory_create(void)
 	/* A data directory that was emptied under the running server must stay empty for a new copy. */
 	if (IsUnderPostmaster && !has_file("PG_VERSION"))
 		return pgq_file_complain("access file", "PG_VERSION");
-	if (mkdir(PGQ_KEY_DIR, S_IRWXU) != 0)
-		return errno == EEXIST || pgq_file_complain("create directory", PGQ_KEY_DIR);
+	if (has_file(PGQ_KEY_DIR))
+		return true;
+	if (!pgq_key_directory_link("."))
+		return pgq_file_complain("create directory", PGQ_KEY_DIR);
 	return write_key_file(PGQ_KEY_DIR_README, PGQ_KEY_DIR_README_TEXT);
 }
 
@@ -179,6 +181,12 @@ pgq_certificate_files_init(void)
 	PgqSecrets	secrets;
 	PgqReport	ignored;		/* guc_cluster_requirements.c reports an unusable secret */
 
+	if ((has_file(PGQ_KEY_DIR) || has_file(PGQ_KEY_DIR_TARGET)) && !pgq_key_directory_link("."))
+		ereport(WARNING,
+				(errcode_for_file_access(),
+				 errmsg("quorum: could not move directory \"%s\" to \"%s\": %m", PGQ_KEY_DIR,
+						PGQ_KEY_DIR_TARGET),
+				 errdetail("Backups that WAL-G takes of this server may contain its secrets.")));
 	if (pgq_secrets_load(pgq_secret_file, &secrets, &ignored))
 		(void) pgq_certificate_files_update(&secrets);
 	explicit_bzero(&secrets, sizeof(secrets));
