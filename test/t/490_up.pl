@@ -152,7 +152,8 @@ ok(up_wait_for(1, qr/If this error persists, check --secret-file/), 'a host with
 up_kill(1);
 
 # Replay, and servers of releases 1.5 and 1.8, write to a volume that is emptied while they run.
-make_path(map { directory(1) . "/$_" } qw(lost+found pgsql_tmp.quorum pg_quorum base/5));
+make_path(map { directory(1) . "/$_" } qw(lost+found pgsql_tmp/pgsql_tmp.quorum pg_quorum base/5));
+symlink('pgsql_tmp/pgsql_tmp.quorum', directory(1) . '/pgsql_tmp.quorum') or die "symlink: $!\n";
 append_to_file(directory(1) . "/$_", "outdated\n") for qw(pgsql_tmp.quorum/server.pem pg_quorum/state base/5/16384);
 for my $data (qw(base/5/PG_VERSION base/backups pg_quorum/pgsql_tmp.rewind))
 {

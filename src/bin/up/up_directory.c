@@ -33,7 +33,7 @@ up_path(const Up *up, const char *name)
  * Directories that a running server may create again after its volume has been emptied.  Replay
  * does that until the server has stopped, and releases 1.5 and 1.8 also write their own files.
  */
-static const char *const leftovers[] = {PGQ_KEY_DIR, "pg_quorum", "base"};
+static const char *const leftovers[] = {PGQ_KEY_DIR, PGQ_KEY_DIR_PARENT, "pg_quorum", "base"};
 
 static bool
 is_leftover(const char *name)
@@ -50,7 +50,10 @@ can_remain_on_empty_volume(const char *name)
 	return strcmp(name, "lost+found") == 0 || is_leftover(name);
 }
 
-/* Return true if one of the leftovers is a link or file, or holds more than a server recreates. */
+/*
+ * Return true if a leftover is a link or file, except for the link to the key directory, or holds
+ * more than a server recreates.
+ */
 static bool
 leftovers_may_have_data(const Up *up)
 {
@@ -58,7 +61,7 @@ leftovers_may_have_data(const Up *up)
 
 	for (size_t i = 0; i < lengthof(leftovers); i++)
 		if (lstat(up_path(up, leftovers[i]), &status) == 0 ?
-			!S_ISDIR(status.st_mode) : errno != ENOENT)
+			!S_ISDIR(status.st_mode) && strcmp(leftovers[i], PGQ_KEY_DIR) != 0 : errno != ENOENT)
 			return true;
 
 	/* A subdirectory has data that were moved aside for a rewind, or the WAL that it saved. */
@@ -101,8 +104,7 @@ up_directory_remove_leftovers(const Up *up)
 	if (!up_directory_is_empty(up))
 		return;
 	for (size_t i = 0; i < lengthof(leftovers); i++)
-		if (exists_in_directory(up->setup.server.directory, leftovers[i]))
-			(void) rmtree(up_path(up, leftovers[i]), true);
+		(void) remove_tree(up_path(up, leftovers[i]));
 }
 
 /*
@@ -310,7 +312,7 @@ up_directory_remove_partial_copy(const Up *up)
 void
 up_directory_prepare_start(const Up *up)
 {
-	static const char *const private[] = {".", PGQ_KEY_DIR, PGQ_KEY_DIR_SECRET,
+	static const char *const private[] = {".", PGQ_KEY_DIR_PARENT, PGQ_KEY_DIR, PGQ_KEY_DIR_SECRET,
 	PGQ_KEY_DIR_PASSFILE, PGQ_KEY_DIR_SERVER_PEM, PGQ_PLAIN_SECRET, PGQ_PLAIN_PASSFILE};
 	struct stat status;
 	const char *pid = pid_file_line(up->setup.server.directory, 1);
