@@ -17,6 +17,7 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
+#include "base/caller_check.h"
 #include "commit/standby_cluster_readonly.h"
 #include "sql/sql.h"
 
@@ -37,6 +38,7 @@ send_cutover_request(FunctionCallInfo fcinfo, QuorumAdminType type)
 	QuorumAdmin request = {.type = type};
 	int64		turn = PG_GETARG_INT64(0);
 
+	pgq_require_superuser_or_replication("switch writes between clusters");
 	if (turn <= 0 || turn > PG_UINT32_MAX)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
@@ -107,6 +109,7 @@ pgq_expect_clients(PG_FUNCTION_ARGS)
 {
 	QuorumView *view = palloc(sizeof(QuorumView));
 
+	pgq_require_superuser_or_replication("switch writes between clusters");
 	pgq_require_leader(view);
 	if (view->standby_cluster)
 		pgq_standby_cluster_pause_new_sessions();
