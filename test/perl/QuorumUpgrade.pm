@@ -127,8 +127,10 @@ sub command_output
 {
 	my ($node, @arguments) = @_;
 
-	IPC::Run::run([ "$dir{bindir}/pg_quorum", @arguments, '-d', $node->connstr('postgres') ],
-		'<', \'', '>&', \my $printed, IPC::Run::timeout(240));
+	IPC::Run::run(
+		[ "$dir{bindir}/pg_quorum", @arguments, '-d', $node->connstr('postgres') ],
+		'<', \'', '>&', \my $printed,
+		IPC::Run::timeout(240));
 	return ($? >> 8) . ": $printed";
 }
 

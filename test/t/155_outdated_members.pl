@@ -39,9 +39,9 @@ install_package($root, $outdated);
 my $cluster = QuorumCluster->new('outdated', nodes => 2, witness => 1);
 my ($leader, $standby, $witness) = ($cluster->leader, $cluster->followers, $cluster->witness);
 $leader->safe_psql('postgres', 'CREATE TABLE t (id int)');
-$cluster->wait_for_health;
+$cluster->wait_for_followers;
 like(command_output($leader, 'status'), qr/^1: .*n1 $too_old.*n2 $too_old/s, 'status reports outdated members');
-like(command_output($leader, @$_), qr/^1: .*error: n\d $too_old/, "$_->[0] refuses to act")
+like(command_output($leader, @$_), qr/^1: .*error: n\d $too_old/s, "$_->[0] refuses to act")
   for [qw(restart --all --yes)], [qw(settings work_mem=5MB --yes)], ['switchover'];
 
 # ---- the witness is forgotten in the upgrade to the last release ----
@@ -78,7 +78,9 @@ $witness->start;
 like_eventually(sub { $cluster->log_since($leader, $offset) }, $rejected, 'the leader rejects an outdated standby');
 like_eventually(sub { $witness->log_since }, $rejected, '... and so does the witness');
 $leader = $cluster->wait_for_leader;
-like_eventually(sub { command_output($leader, 'status') }, qr/^1: .*! $standby->{quorum_name} $too_old/s,
+like_eventually(
+	sub { command_output($leader, 'status') },
+	qr/^1: .*! $standby->{quorum_name} $too_old/s,
 	'status reports it');
 like($cluster->on($leader, q{SELECT what FROM quorum.check() WHERE severity = 'error'}),
 	$too_old, '... and so does check()');
