@@ -8,6 +8,7 @@
 #define quorum_message_encode next_message_encode
 #define quorum_message_decode next_message_decode
 #define quorum_message_other_major next_message_other_major
+#define quorum_message_release next_message_release
 #define quorum_hard_state_encode next_hard_state_encode
 #define quorum_hard_state_decode next_hard_state_decode
 

@@ -395,7 +395,7 @@ my @reasons = (
 	],
 	[ qr/^WARN .* (?:has little room|is low on free space) - /, sub { return 1 } ],    # the test machine may really be low on disk space
 	[
-		qr/^WARN .* (?:its SQL objects are those of|but the extension is still at version) /,
+		qr/^WARN .* (?:its SQL objects are those of|but the extension is still at version|release than that of this command) /,
 		sub { return -d 'programs' }
 	],    # expected during an update of pg_quorum
 	[ qr/^WARN (\w+) differs: /, sub { return YearPromises::is_by_hand($_[0]) } ]);
