@@ -219,7 +219,19 @@ sub cluster
 	ask(1, 'CREATE DATABASE shop');
 	$database = 'shop';
 	return ($release, $port, 'pg_quorum', 'upgrade', '-D', directory($host), "--to=$release", "--new-port=$port",
-		"--address=127.0.0.1:$port{3}[1]", @programs);
+		"--address=127.0.0.1:$port{3}[1]",
+		'--trust-table-owners', @programs);
+}
+
+# Join server 5 to the upgraded copy, as the cutover of a cluster of two requires.  It leads only as a last resort.
+sub add_standby
+{
+	my ($release) = @_;
+	my $command = program('pg_quorum');
+
+	run_it($command, 'token', '-D', directory($host) . ".$release", "--token-file=$token.new");
+	my ($rc, $out, $err) = run_it($command, 'join', place(5), '--set=quorum.priority=0', "\@$token.new");
+	return is($rc, 0, 'a standby joins the copy') || diag($out, $err);
 }
 
 # Skip the upgrade's slow initial checks, by creating the state of a run that was interrupted after them.  Tests

@@ -85,12 +85,8 @@ like(
 	'... and says how to change') or diag($out);
 like(
 	$err,
-	qr/warning: shop: materialized view public\.built has not been refreshed since the upgraded copy was created$/m,
-	'... which view could not be refreshed there');
-like(
-	$err,
 	qr/warning: shop: table public\.built_on has no statistics, so queries on it may be slow$/m,
-	'... and which table not analyzed');
+	'... and which table could not be analyzed');
 
 like(
 	$out,
@@ -106,6 +102,8 @@ is( at( $new_port,
 is(at($new_port, q{SELECT current_setting('autovacuum_worker_slots', true)}),
 	'20', '... and has a place for each worker')
   if (QuorumMajorUpgrade::release() // 0) >= 18;
+
+QuorumMajorUpgrade::add_standby($release);
 
 # ---- clients ---------------------------------------------------------------------------------------------
 
@@ -144,7 +142,6 @@ ask(1, q{BEGIN; SET LOCAL session_replication_role = replica; ALTER DATABASE sho
 ask(1,
 	q{ALTER DATABASE shop SET "app.user" = 'nobody'; REASSIGN OWNED BY erin TO app; DROP OWNED BY erin; DROP ROLE erin; DROP ROLE frank}
 );
-ask(1, "CREATE DATABASE $_") for qw(spare copied);
 ask(1, q{SELECT setval('numbers', 1001, false)});
 is(at($port{1}[0], <<'SQL'), '', 'large objects that change meanwhile');
 SELECT lo_put(4711, 3, 'changed'), lo_unlink(4712), lo_from_bytea(4714, '') \g /dev/null
@@ -190,38 +187,32 @@ is(ask(1, $shared), $expected, 'rights that were given and taken away');
 	local $ENV{PGOPTIONS} = '-c quorum.write_in_standby=on';
 	is(at($new_port, 'CREATE VIEW there AS SELECT 1 AS one'), '', 'a view that somebody made there');
 	ask(1, q{ALTER SYSTEM SET work_mem = '7MB'});
-	local $QuorumByCommand::database = 'postgres';
-	is(ask(1, q{SELECT 'both' FROM pg_reload_conf(), quorum.hba_add('host shop later 127.0.0.7/32 scram-sha-256')}),
-		'both', 'a setting and a rule that are new');
+	is(ask(1, 'SELECT pg_reload_conf()'), 't', 'a setting that is new');
 	($rc, $out, $err) = run_it(@upgrade, '--yes');
 	is($rc, 1, '... is in the way');
 	like(
 		$out,
 		qr/^setting work_mem differs: '7MB' on PostgreSQL \d+, '4MB' on /m,
 		'a setting that has changed since is named') or diag($out);
-	like($out, qr/^PostgreSQL $release lacks these databases: copied, spare$/m, '... a database that is new');
-	like(
-		$out,
-		qr/^PostgreSQL $release lacks these access rules: host shop later 127\.0\.0\.7\/32 scram-sha-256$/m,
-		'... and an access rule');
 	like(
 		$err,
 		qr/schema of database "shop" differs between the old and the new cluster.*Name: there; Type: VIEW/s,
 		'... and named') or diag($out, $err);
 	is(at($new_port, 'DROP VIEW there'), '', 'it goes');
-	# Use template1, because the schemas of template databases are not compared.
-	is(QuorumMajorUpgrade::at($new_port, 'template1', 'CREATE TABLE his (); ALTER TABLE his OWNER TO frank'),
-		'', 'a role that has gone owns something there');
+	# Use the extension's schema, because it is not compared.
+	is( QuorumMajorUpgrade::at(
+			$new_port, 'postgres', 'CREATE VIEW quorum.his AS SELECT; ALTER VIEW quorum.his OWNER TO frank'),
+		'',
+		'a role that has gone owns something there');
 }
 
 change('to the new release', qr/^PostgreSQL $release accepts writes after a pause of \d\.\d s$/m);
-like($out, qr/^shop: these materialized views are out of date, refresh them: .*counted$/m, 'views are named')
-  or diag($out);
+is(at($new_port, 'TABLE built'), '1', 'a materialized view that could not be refreshed there has its row');
 like(
 	$err,
-	qr/warning: could not drop role frank in the PostgreSQL \d+ cluster, because it owns objects there\n.*The role was kept, but can no longer log in: .*template1$/m,
+	qr/warning: could not drop role frank in the PostgreSQL \d+ cluster, because it owns objects there\n.*The role was kept, but can no longer log in: .*(?:his|postgres)/m,
 	'... and a role that could not be dropped') or diag($err);
-is(QuorumMajorUpgrade::at($new_port, 'template1', 'DROP TABLE his; DROP ROLE frank'),
+is(QuorumMajorUpgrade::at($new_port, 'postgres', 'DROP VIEW quorum.his; DROP ROLE frank'),
 	'', '... until nothing is left there');
 is(at($new_port, $objects), ask(1, $objects), 'large objects are the same');
 like(
@@ -270,9 +261,6 @@ like($err, qr/clients have already been switched to the upgraded copy/, '... as 
 		'', '... and it is known again');
 }
 
-is(QuorumMajorUpgrade::at($new_port, 'postgres', 'CREATE DATABASE copied'),
-	'', 'somebody copies a database that was made meanwhile');
-
 # Grant a predefined role that the old PostgreSQL version does not have.
 at($new_port, 'GRANT pg_maintain TO later') if $old < 17 && (QuorumMajorUpgrade::release() // 0) >= 17;
 change('back', qr/^PostgreSQL $old accepts writes after a pause of \d\.\d s$/m, '--back');
@@ -280,12 +268,6 @@ like(
 	$err,
 	qr/warning: skipped a statement that refers to an object missing in PostgreSQL $old: .*pg_maintain/,
 	'... without a role that it does not know') if $old < 17 && (QuorumMajorUpgrade::release() // 0) >= 17;
-like(
-	$err,
-	qr/warning: database "copied" was created after the upgrade began, and is not replicated between the old and the new cluster$/m,
-	'... without the rows of that database, which is named') or diag($err);
-is(ask(1, q{SELECT has_database_privilege('later', 'spare', 'CONNECT')}),
-	't', '... and one that only the old release has keeps its rights');
 is(ask(1, q{SELECT nextval('numbers')}), '1002', 'the sequence goes on there, too');
 like(ask(1, $objects), qr/\n4713\|app\|.*IS it was$/, 'large objects go back as well') or diag(ask(1, $objects));
 
@@ -355,7 +337,9 @@ is((run_it('pg_ctl', 'stop', '-D', directory(2) . ".$release", '-m', 'immediate'
 ($rc, $out, $err) = run_it(@upgrade, '--yes');
 is($rc, 0, '... and the same command starts it') or diag($out, $err);
 is(at($new_port, 'SELECT count(*) FROM pg_subscription'), '0', '... which follows nobody') or diag($out, $err);
-like(at($new_port, 'INSERT INTO late VALUES (0) RETURNING id'), qr/^0\b/, '... and accepts writes');
+my $either = "host=$sockets,$sockets port=$new_port,$port{5}[0] dbname=shop target_session_attrs=read-write";
+is((run_it('psql', '-XAtqw', '-d', $either, '-c', 'INSERT INTO late VALUES (0) RETURNING id'))[1],
+	"0\n", '... and its cluster accepts writes');
 
 # ---- finishing the upgrade -----------------------------------------------------------------------
 
@@ -364,12 +348,9 @@ ask(1, q{SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')});
 is($rc, 1, 'a reader of the old cluster has to go first');
 like($err, qr/logical replication slot "cdc" in database "shop" \(pgoutput\), which is inactive/, '... and is named')
   or diag($err);
-my $passfile = directory(2) . ".$release/pg_quorum.upgrade.pgpass";
-ok(-e $passfile, '... and the password file is kept');
 ask(1, q{SELECT pg_drop_replication_slot('cdc')});
 ($rc, $out, $err) = run_it(@upgrade, '--finish', '--yes');
 is($rc, 0, 'the way back ends') or diag($out, $err);
-ok(!-e $passfile, '... and the password file is removed');
 my $left =
   q{SELECT (SELECT count(*) FROM pg_publication) + (SELECT count(*) FROM pg_subscription) + (SELECT count(*) FROM pg_roles WHERE rolname = 'quorum_upgrade') + (SELECT count(*) FROM pg_replication_slots WHERE plugin IS NOT NULL)};
 is((run_it('psql', '-XAtqw', '-d', "host=$sockets port=$new_port dbname=shop", '-c', $left))[1],

@@ -12,7 +12,8 @@ use QuorumMajorUpgrade;
 my $base = PostgreSQL::Test::Utils::tempdir();
 my $library = QuorumMajorUpgrade::group_of_processes("$base/group");
 
-my ($release, undef, undef, undef, undef, undef, undef, undef, undef, @programs) = QuorumMajorUpgrade::cluster(1);
+my ($release, @with_copy) = QuorumMajorUpgrade::cluster(1);
+my @programs = grep { /^--new-bindir/ } @with_copy;
 my ($data, $new, $unit) = (directory(1), directory(1) . ".$release", 'shop.service');
 my @upgrade = ('pg_quorum', 'upgrade', '--in-place', '-D', $data, "--to=$release", @programs);
 chomp(my $bindir = `pg_config --bindir`);

@@ -56,6 +56,7 @@ QuorumMajorUpgrade::make_unusual('regression');
 my $before = QuorumMajorUpgrade::dump_of($port{1}[0], 'regression');
 ($rc, $out, $err) = run_it(@upgrade);
 is($rc, 0, 'the copy is ready') or diag($out, $err);
+QuorumMajorUpgrade::add_standby($release);
 ($rc, $out, $err) = run_it(@upgrade, '--yes');
 is($rc, 0, 'clients change to it') or diag($out, $err);
 diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;

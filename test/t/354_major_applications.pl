@@ -94,6 +94,7 @@ sub same
 
 ($rc, $out, $err) = run_it(@upgrade);
 is($rc, 0, 'nothing is in the way, and the copy is ready') or diag($out, $err);
+QuorumMajorUpgrade::add_standby($release);
 works('Unleash brings its newest release, while the copy follows', migrate_unleash($port{1}[0], $migrations[-1]));
 works('Zabbix gives its tables of values a key', load_zabbix($port{1}[0], 'history_pk_prepare.sql.gz'));
 works('somebody writes', edit_page($port{1}[0], 'Written meanwhile.'));

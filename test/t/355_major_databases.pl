@@ -56,6 +56,7 @@ is(at($port{1}[0], 'postgres', q{SELECT count(*) FROM pg_database WHERE datname 
 
 my ($rc, $out, $err) = timed('the copy', @upgrade);
 is($rc, 0, 'the copy is ready') or diag($out, $err);
+QuorumMajorUpgrade::add_standby($release);
 for my $to ([ $port{1}[0], $new_port ], [ $new_port, $port{1}[0], '--back' ])
 {
 	my ($from_port, $to_port, @back) = @$to;

@@ -355,10 +355,10 @@ report_result(const UpgradeState *upgrade, bool done)
 
 /*
  * Give logical replication a few seconds to catch up, then copy roles and other global objects from
- * the old cluster to the new one.
+ * the old cluster to the new one.  Also let the new cluster's subscriptions log in.
  *
  * We wait first because most role commands also arrive as replicated DDL.  That leaves only
- * passwords, and commands run in databases without DDL replication, to be copied here.  The wait is
+ * REVOKE, and commands run in databases without DDL replication, to be copied here.  The wait is
  * limited because replicated DDL can itself be stuck until we have copied the roles, for example if
  * it uses a role that has been renamed.
  */
@@ -368,6 +368,7 @@ catch_up_and_sync_globals(const UpgradeState *upgrade)
 	ClusterPair pair = {0};
 	bool		synced = new_cluster_catch_up_briefly(upgrade) &&
 		cluster_pair_connect(upgrade, &pair) &&
+		upgrade_role_admit_subscriber(pair.old.leader, pair.new.leader) &&
 		sync_roles_and_global_privileges(&pair.old, &pair.new, false);
 
 	PQfinish(pair.old.leader);
@@ -402,7 +403,7 @@ upgrade_copy_convert_and_subscribe(UpgradeState *upgrade)
 	return report_result(upgrade, done && catch_up_and_sync_globals(upgrade) &&
 						 collations_reindex_if_icu_changed(upgrade) &&
 						 new_cluster_subscribe(upgrade) &&
-						 new_cluster_analyze_and_refresh_matviews(upgrade) &&
+						 new_cluster_complete_setup(upgrade) &&
 						 for_each_database_pair(upgrade, table_sync_empty_unsynced) &&
 						 new_cluster_wait_for_catchup(upgrade) &&
 						 for_each_database_pair(upgrade, copy_unsynced_tables));

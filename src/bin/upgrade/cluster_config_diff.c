@@ -1,10 +1,10 @@
 /*
  * cluster_config_diff.c
- *	  Report settings, HBA rules and objects that differ between the old and the new cluster.
+ *	  Compare the settings, access rules and shared objects of the old and the new cluster.
  *
- * Each cluster has its own settings, so that the new version can be tested with different ones.
- * Databases, tablespaces and subscriptions created after the copy was taken are not replicated
- * either.  "pg_quorum upgrade" only prints these differences.
+ * None of these is replicated.  A difference in databases or access rules would lose data or
+ * restore access, and stops the upgrade.  The other differences are only printed: each cluster has
+ * its own settings, so that the new version can be tested with different ones.
  */
 #include "connect_both_clusters.h"
 
@@ -93,26 +93,6 @@ report_differing_settings(const char *old_snapshot, int old_version, PGconn *new
 	PQclear(rows);
 }
 
-/* ---- access rules ---- */
-
-#define HBA_RULES_SQL \
-"SELECT array_agg(rule) FROM quorum.hba_rules WHERE rule !~ ' " UPGRADE_NAME " '"
-
-static const char missing_rules_sql[] =
-"SELECT string_agg(rule, '; ') FROM unnest($1::text[]) AS r (rule)"
-" WHERE rule NOT IN (SELECT rule FROM quorum.hba_rules)";
-
-static void
-report_missing_hba_rules(const Cluster *from, const Cluster *to)
-{
-	const char *rules = sql_get_value(from->leader, HBA_RULES_SQL);
-	char	   *found = rules == NULL ? NULL :
-		query_value(to->leader, missing_rules_sql, 1, &rules, STATEMENT_TIMEOUT_MS);
-
-	if (found != NULL)
-		printf("PostgreSQL %d lacks these access rules: %s\n", to->version, found);
-}
-
 /* ---- objects that are not replicated ---- */
 
 /*
@@ -126,8 +106,6 @@ static const struct
 	const char *missing_format;
 	const char *leftover_format;	/* NULL if extra objects are harmless */
 }			object_kinds[] = {
-	{"SELECT array_agg(datname::text) FROM pg_database WHERE datconnlimit <> -2",
-		"lacks these databases: %s\n  after the cutover, copy each of them with pg_dump --create … | psql …\n", NULL},
 	{"SELECT array_agg(spcname::text) FROM pg_tablespace",
 	"lacks these tablespaces: %s\n  create them there, in a session with PGOPTIONS='" WRITE_IN_STANDBY_OPTION "'\n", NULL},
 	{"SELECT array_agg(format('%I in %I', subname, datname)) FROM pg_subscription JOIN pg_database d ON d.oid = subdbid"
@@ -165,8 +143,8 @@ report_unreplicated_objects(const Cluster *from, const Cluster *to)
 }
 
 /*
- * Print the databases, tablespaces, subscriptions, settings and HBA rules that clients would find
- * missing or different after a cutover to the new cluster, or to the old one if to_new is false.
+ * Print the tablespaces, subscriptions and settings that clients would find missing or different
+ * after a cutover to the new cluster, or to the old one if to_new is false.
  */
 void
 report_cluster_config_differences(const ClusterPair *pair, bool to_new)
@@ -177,5 +155,69 @@ report_cluster_config_differences(const ClusterPair *pair, bool to_new)
 	report_unreplicated_objects(from, to);
 	report_differing_settings(settings_snapshot_take(pair->old.leader), pair->old.version,
 							  pair->new.leader, pair->new.version);
-	report_missing_hba_rules(from, to);
+}
+
+/* ---- differences that stop the upgrade ---- */
+
+static const char databases_sql[] =
+"SELECT array_agg(datname::text ORDER BY datname) FROM pg_database WHERE datconnlimit <> -2";
+
+/*
+ * Query for the lines of pg_hba.conf and pg_ident.conf, in order.  It omits the lines that each
+ * cluster adds for itself, options that are secret, and one that only some releases show.
+ */
+static const char access_rules_sql[] =
+"SELECT ARRAY(SELECT concat_ws(' ', type, array_to_string(database, ','), array_to_string(user_name, ','), address,"
+"  netmask, auth_method, (SELECT string_agg(o, ' ') FROM unnest(options) AS o WHERE o !~ '^[a-z]*(passwd|secrets|scheme)='))"
+" FROM pg_hba_file_rules() WITH ORDINALITY WHERE NOT user_name <@ " INTERNAL_ROLES
+"  AND options IS DISTINCT FROM '{map=pg_quorum}' ORDER BY ordinality)"
+" || ARRAY(SELECT concat_ws(' ', map_name, sys_name, pg_username) FROM pg_ident_file_mappings"
+"  WHERE map_name <> 'pg_quorum' ORDER BY 1)";
+
+/*
+ * Return true if the query returns the same array in both clusters, or if "may_have_more" is set and
+ * "to" has all elements.  Otherwise log an error.
+ */
+static bool
+check_same_list(PGconn *from, PGconn *to, bool may_have_more, const char *sql, const char *what,
+				const char *hint)
+{
+	const char *theirs = sql_get_value(from, sql);
+	const char *same = theirs == NULL ? NULL :
+		query_value(to, psprintf("SELECT (%s) %s $1::text[]", sql, may_have_more ? "@>" : "="), 1, &theirs,
+					STATEMENT_TIMEOUT_MS);
+	char	   *missing;
+	char	   *extra;
+
+	if (same == NULL || is_true(same))
+		return same != NULL;
+	missing = list_names_only_in(from, to, sql);
+	extra = may_have_more ? NULL : list_names_only_in(to, from, sql);
+	pg_log_error("the %s differ between the old and the new cluster", what);
+	if (missing != NULL)
+		pg_log_error_detail("The cluster that clients are moving to lacks: %s", missing);
+	if (extra != NULL)
+		pg_log_error_detail("Only the cluster that clients are moving to has: %s", extra);
+	if (missing == NULL && extra == NULL)
+		pg_log_error_detail("They are in a different order.");
+	pg_log_error_hint("%s", hint);
+	return false;
+}
+
+/*
+ * Return true if clients can move from one cluster to the other without losing a database, and with
+ * the same access rules.  Otherwise log an error.  "from" and "to" are sessions on the leaders.  If
+ * has_moved is set, clients already write to "to", which may therefore have new databases and rules.
+ */
+bool
+check_same_databases_and_rules(PGconn *from, PGconn *to, bool has_moved)
+{
+	return check_same_list(from, to, has_moved, databases_sql, "databases",
+						   "Create a missing database from the output of \"pg_dump --create\", or drop "
+						   "a database that you no longer need. To change the cluster that is read-only, "
+						   "connect with PGOPTIONS='" WRITE_IN_STANDBY_OPTION "'.") &&
+		(has_moved ||
+		 check_same_list(from, to, false, access_rules_sql, "access rules",
+						 "Make the rules equal with \"pg_quorum hba add\" and \"pg_quorum hba remove\", or in "
+						 "pg_hba.conf and pg_ident.conf of each member. Then run the command again."));
 }

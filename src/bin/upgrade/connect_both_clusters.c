@@ -141,7 +141,6 @@ cluster_revert_demotion(PGconn *leader, int64 turn)
 
 /*
  * Build the connection string with which the other cluster subscribes to a database of "cluster".
- * The string contains the password.
  */
 char *
 cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster, const char *database)
@@ -150,8 +149,7 @@ cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster, c
 
 	other.survey = cluster->survey;
 	other.env.old_server.directory = NULL;	/* keep the root certificate of that survey */
-	return psprintf("%s password=%s", upgrade_role_leader_conninfo(&other, database, NULL),
-					upgrade_role_read_password(&other));
+	return upgrade_role_leader_conninfo(&other, database);
 }
 
 /*

@@ -41,6 +41,7 @@ extern char *settings_snapshot_take(PGconn *conn);
 extern void report_differing_settings(const char *old_snapshot, int old_version, PGconn *new,
 									  int new_version);
 extern void report_cluster_config_differences(const ClusterPair *pair, bool to_new);
+extern bool check_same_databases_and_rules(PGconn *from, PGconn *to, bool has_moved);
 
 extern char *cluster_subscription_conninfo(const ClusterPair *pair, const Cluster *cluster,
 										   const char *database);

@@ -25,10 +25,25 @@
  */
 #define DISABLED_BY_LOST_COMMENT "disabled by --lost"
 
+/* Direction and number of one cutover. */
+typedef struct Cutover
+{
+	const ClusterPair *pair;
+	Cluster	   *from;			/* cluster that accepts writes before the cutover */
+	Cluster	   *to;
+	int64		turn;			/* sequence number of this cutover; higher than any that either
+								 * cluster has seen */
+} Cutover;
+
 /* cutover.c */
 extern bool cutover_switch_writes_to_cluster(ClusterPair *pair, bool to_new_cluster);
 
 extern bool drop_upgrade_subscription(PGconn *conn);
+
+/* sync_unreplicated.c */
+extern bool sync_unreplicated_rows(PGconn *from, PGconn *to, bool is_replicated, bool is_paused);
+extern bool sync_unreplicated_databases(const Cutover *cutover, PGconn *from, PGconn *to,
+										bool is_paused);
 
 /* forced_cutover.c */
 extern bool force_cutover_from_lost_cluster(UpgradeState *upgrade);

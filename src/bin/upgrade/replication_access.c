@@ -6,13 +6,16 @@
  * its access, and rotating the password of the members' replication role does not break the
  * subscriptions.  The role can read all data, as any role that may take a base backup can.
  *
+ * The physical copy is taken with a random password, which is stored only in the work directory.
+ * The subscriptions then use one that each member of their cluster derives from the cluster secret
+ * (src/pg/commit/subscription_stream.c), so that no backup contains it.
+ *
  * The COMMENT on the role records where the upgraded copy is, and whether it was abandoned with
  * --lost.
  */
-#include "upgrade.h"
+#include "cutover.h"
 
 #include <arpa/inet.h>
-#include <unistd.h>
 
 #include "bin/base/token.h"
 #include "shared/conninfo_builder.h"
@@ -87,12 +90,10 @@ append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports, const Survey
 
 /*
  * Build the connection string for a subscription to the given database.  It lists the members and
- * selects the primary, so it stays valid after a failover.  It contains no password; "passfile" may
- * be NULL.
+ * selects the primary, so it stays valid after a failover.  It contains no password.
  */
 char *
-upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database,
-							 const char *passfile)
+upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database)
 {
 	PQExpBuffer hosts = createPQExpBuffer();
 	PQExpBuffer ports = createPQExpBuffer();
@@ -100,7 +101,6 @@ upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database,
 
 	append_member_hosts_and_ports(hosts, ports, upgrade->survey);
 	appendPQExpBufferStr(text, build_conninfo(upgrade, hosts->data, ports->data, database));
-	append_conninfo_option(text, "passfile", passfile);
 	append_conninfo_option(text, "target_session_attrs", "primary");
 	destroyPQExpBuffer(hosts);
 	destroyPQExpBuffer(ports);
@@ -153,34 +153,43 @@ upgrade_role_connect_local(const UpgradeState *upgrade)
 
 /* ---- the role ---- */
 
-/*
- * Read the upgrade role's password from the password file in the new data directory or the work
- * directory.  Returns NULL if no earlier run has generated one.
- */
-char *
-upgrade_role_read_password(const UpgradeState *upgrade)
+/* Return the password that an earlier run has stored in the work directory, or a new one. */
+static char *
+choose_password(const UpgradeState *upgrade)
 {
-	const char *const directories[] = {upgrade->new_server.directory, upgrade->work_dir};
+	char	   *text = file_read_if_possible(path_join(upgrade->work_dir, UPGRADE_PASSFILE));
+	char	   *last = text != NULL ? strrchr(text, ':') : NULL;
 
-	for (size_t i = 0; i < lengthof(directories); i++)
-	{
-		char	   *text = file_read_if_possible(path_join(directories[i], UPGRADE_PASSFILE));
-		char	   *last = text != NULL ? strrchr(text, ':') : NULL;
-
-		if (last != NULL)
-			return pnstrdup(last + 1, strcspn(last + 1, "\n"));
-	}
-	return NULL;
+	return last != NULL ? pnstrdup(last + 1, strcspn(last + 1, "\n")) : random_hex(24);
 }
 
 /*
- * Remove the password file from the new data directory, after the role has been dropped in both
- * clusters.  A failure is ignored, because the password is no longer valid.
+ * Give the upgrade role on the publisher, if it exists, the password that the subscriber's cluster
+ * uses.  Both are sessions on a leader.  Returns false after logging an error on failure.
+ *
+ * COMPAT 1.9: a subscription that it has created may contain a password, which must stay valid.
  */
-void
-upgrade_role_remove_password_file(const UpgradeState *upgrade)
+bool
+upgrade_role_admit_subscriber(PGconn *publisher, PGconn *subscriber)
 {
-	(void) unlink(path_join(upgrade->new_server.directory, UPGRADE_PASSFILE));
+	static const char *const statements[] = {
+		"BEGIN",
+		"SET LOCAL session_replication_role = replica",
+		CREATE_TEMP_FUNCTION("upgrade_verifier", "", "text")
+	};
+	char	   *role;
+	char	   *verifier;
+
+	if (!sql_get_optional_value(publisher, "SELECT 1 FROM pg_roles WHERE rolname = '" UPGRADE_NAME "'", &role) ||
+		!sql_exec_list(subscriber, statements, lengthof(statements)) ||
+		!sql_get_optional_value(subscriber, "SELECT pg_temp.upgrade_verifier() WHERE NOT EXISTS (SELECT "
+								FROM_UPGRADE_SUBSCRIPTIONS " AND subenabled AND subconninfo ~ ' password=')", &verifier) ||
+		!sql_exec(subscriber, "ROLLBACK"))
+		return false;
+	return role == NULL || verifier == NULL ||
+		sql_set_password(publisher, UPGRADE_NAME,
+						 psprintf("ALTER ROLE " UPGRADE_NAME " PASSWORD %s",
+								  PQescapeLiteral(publisher, verifier, strlen(verifier))));
 }
 
 /*
@@ -466,9 +475,7 @@ ensure_role_can_connect(const UpgradeState *upgrade, const Member *member, const
 bool
 upgrade_role_create_and_ensure_access(UpgradeState *upgrade)
 {
-	upgrade->password = upgrade_role_read_password(upgrade);
-	if (upgrade->password == NULL)
-		upgrade->password = random_hex(24);
+	upgrade->password = choose_password(upgrade);
 	file_write_secret(path_join(upgrade->work_dir, UPGRADE_PASSFILE),
 					  psprintf("*:*:*:" UPGRADE_NAME ":%s\n", upgrade->password));
 	if (!create_or_update_role(upgrade) || !record_copy_location(upgrade) ||

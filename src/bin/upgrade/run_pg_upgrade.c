@@ -392,9 +392,6 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 							   conf_text_with_settings(text->data, &settings));
 	copy_auth_config_files(upgrade, directory);
 	setup_secrets(&setup);
-	if (!upgrade->env.in_place)
-		file_write_secret(path_join(directory, UPGRADE_PASSFILE),
-						  psprintf("*:*:*:" UPGRADE_NAME ":%s\n", upgrade->password));
 	PQclear(rows);
 	destroyPQExpBuffer(text);
 	return true;

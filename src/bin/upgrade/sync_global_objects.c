@@ -15,9 +15,6 @@
 
 #define SYNC_PASSES_MAX			12	/* a grant may depend on another one, so we iterate */
 
-/* Roles that each cluster manages itself, as an SQL array literal. */
-#define INTERNAL_ROLES "'{" REPLICATION_ROLE "," PROXY_ROLE "," UPGRADE_NAME "}'"
-
 /*
  * Query that describes the global objects of a cluster.  Each row is one "fact", such as "role r
  * exists". $1 and $2 are the major versions of the cluster that we copy from and of the one that we

@@ -125,6 +125,16 @@ triggers_record_before_suspending(PGconn *conn)
 }
 
 /*
+ * Enable in "to" each ALWAYS, REPLICA or event trigger that is enabled in "from".  Only for a
+ * database that is not replicated.  Returns false on error.
+ */
+bool
+triggers_enable_in_target(PGconn *from, PGconn *to)
+{
+	return sql_exec_statements_from_query(from, enable_disable_commands_sql, 0, NULL, to);
+}
+
+/*
  * For each ALWAYS, REPLICA or event trigger that is enabled in "from", enable it in "to" and
  * suspend it in "from".  Returns false on error.
  *

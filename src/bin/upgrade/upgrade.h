@@ -24,8 +24,16 @@
 /* Role-level setting that stores the previous name of a renamed role (see ddl_renamed_roles.c). */
 #define FORMER_ROLE_NAME_GUC UPGRADE_NAME ".name"
 
-/* Password file for the role UPGRADE_NAME. */
+/* Password file in the work directory, with which the role UPGRADE_NAME takes the physical copy. */
 #define UPGRADE_PASSFILE "pg_quorum.upgrade.pgpass"
+
+/* Roles that each cluster manages itself, as an SQL array literal. */
+#define INTERNAL_ROLES "'{" REPLICATION_ROLE "," PROXY_ROLE "," UPGRADE_NAME "}'"
+
+/* SQL command that gives this session access to the library's function pgq_<name>. */
+#define CREATE_TEMP_FUNCTION(name, arguments, result) \
+	"CREATE FUNCTION pg_temp." name "(" arguments ") RETURNS " result " STRICT LANGUAGE c" \
+	" AS '$libdir/pg_quorum', 'pgq_" name "'"
 
 /* Connection option that allows a session to write in a cluster that rejects clients' writes. */
 #define WRITE_IN_STANDBY_OPTION		"-c quorum.write_in_standby=on"
@@ -56,7 +64,7 @@ typedef struct UpgradeState
 	const char *socket_dir;		/* private socket directory for temporary servers */
 	const char *bootstrap_superuser;	/* name of the role with OID 10 */
 	const char *database;		/* database in which the extension is installed */
-	const char *password;		/* password of the role UPGRADE_NAME */
+	const char *password;		/* password of UPGRADE_NAME until the copy subscribes */
 	const char *start_lsn;		/* commits from this LSN on are replicated logically */
 	Database   *databases;		/* old cluster's databases, except templates */
 	int			database_count;
@@ -81,8 +89,7 @@ extern char *escape_identifier(PGconn *conn, const char *name);
 
 /* replication_access.c */
 extern bool upgrade_role_create_and_ensure_access(UpgradeState *upgrade);
-extern char *upgrade_role_read_password(const UpgradeState *upgrade);
-extern void upgrade_role_remove_password_file(const UpgradeState *upgrade);
+extern bool upgrade_role_admit_subscriber(PGconn *publisher, PGconn *subscriber);
 extern bool upgrade_role_exists(const UpgradeState *upgrade);
 extern bool upgrade_role_drop(const UpgradeState *upgrade);
 extern char *find_other_copy_location(const UpgradeState *upgrade);
@@ -91,8 +98,7 @@ extern char *get_abandoned_cluster_comment(const UpgradeState *upgrade);
 extern const char *format_upgrade_remove_command_hint(const UpgradeState *upgrade);
 extern void append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports,
 										  const Survey *survey);
-extern char *upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database,
-										  const char *passfile);
+extern char *upgrade_role_leader_conninfo(const UpgradeState *upgrade, const char *database);
 extern char *upgrade_role_local_conninfo(const UpgradeState *upgrade);
 extern PGconn *upgrade_role_connect_local(const UpgradeState *upgrade);
 extern Token *upgrade_role_build_token(const UpgradeState *upgrade);
@@ -119,6 +125,7 @@ extern bool table_sync_wait(PGconn *to, int timeout_ms);
 /* sync_trigger_states.c */
 extern bool triggers_record_before_suspending(PGconn *conn);
 extern bool triggers_enable_in_target_suspend_in_source(PGconn *from, PGconn *to);
+extern bool triggers_enable_in_target(PGconn *from, PGconn *to);
 extern bool sync_trigger_states(PGconn *from, PGconn *to);
 extern bool triggers_enable_suspended(PGconn *conn);
 
@@ -142,7 +149,7 @@ extern bool physical_copy_recover_prepare_and_stop(UpgradeState *upgrade);
 extern bool physical_copy_remove_with_slot_and_workdir(const UpgradeState *upgrade);
 
 extern bool subscriber_keep_apply_worker_superuser(PGconn *conn);
-extern bool subscriber_set_apply_options(PGconn *conn, bool is_new);
+extern bool subscriber_disable_parallel_apply(PGconn *conn);
 
 extern bool subscriber_ignore_extension_table_changes(PGconn *conn);
 
@@ -171,7 +178,7 @@ extern PGconn *new_cluster_connect(const UpgradeState *upgrade, const char *data
 extern bool exclude_databases_missing_in_copy(UpgradeState *upgrade);
 extern bool new_cluster_subscribe(const UpgradeState *upgrade);
 extern bool new_cluster_catch_up_briefly(const UpgradeState *upgrade);
-extern bool new_cluster_analyze_and_refresh_matviews(const UpgradeState *upgrade);
+extern bool new_cluster_complete_setup(const UpgradeState *upgrade);
 extern bool new_cluster_wait_for_catchup(const UpgradeState *upgrade);
 /* Query for the databases that accept connections; -2 marks one that is being dropped. */
 #define CONNECTABLE_DATABASES_SQL \

@@ -14,11 +14,13 @@
 
 #include "access/htup_details.h"
 #include "funcapi.h"
+#include "libpq/crypt.h"
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
 #include "base/caller_check.h"
 #include "commit/standby_cluster_readonly.h"
+#include "commit/subscription_stream.h"
 #include "sql/sql.h"
 
 PG_FUNCTION_INFO_V1(pgq_demote_cluster);
@@ -26,6 +28,7 @@ PG_FUNCTION_INFO_V1(pgq_decline_turn);
 PG_FUNCTION_INFO_V1(pgq_promote_cluster);
 PG_FUNCTION_INFO_V1(pgq_get_turn);
 PG_FUNCTION_INFO_V1(pgq_expect_clients);
+PG_FUNCTION_INFO_V1(pgq_upgrade_verifier);
 
 /*
  * Pass a request for switching client writes between two clusters to the leader's quorum worker,
@@ -140,4 +143,15 @@ pgq_get_turn(PG_FUNCTION_ARGS)
 							 pgq_request_under_way(QUORUM_ADMIN_DEMOTE_CLUSTER));
 	values[1] = Int64GetDatum(view->turn);
 	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(row, values, nulls)));
+}
+
+/*
+ * SQL function upgrade_verifier(), which "pg_quorum upgrade" creates temporarily.  Returns a SCRAM
+ * verifier of the password with which this cluster subscribes to the other one.
+ */
+Datum
+pgq_upgrade_verifier(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_TEXT_P(cstring_to_text(encrypt_password(PASSWORD_TYPE_SCRAM_SHA_256, PGQ_UPGRADE_ROLE,
+													  pgq_subscription_upgrade_password())));
 }

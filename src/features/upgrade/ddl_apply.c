@@ -323,7 +323,8 @@ try_global_command(PlannedStmt *planned, const char *text)
 		FlushErrorState();
 		RollbackAndReleaseCurrentSubTransaction();
 		ereport(LOG, (errmsg("quorum: could not apply a replicated role change; \"pg_quorum "
-							 "upgrade\" will apply it later: %s", error->message)));
+							 "upgrade\" will apply it later: %s", error->message),
+					  errhidecontext(true)));	/* the command may contain a password hash */
 		FreeErrorData(error);
 	}
 	PG_END_TRY();

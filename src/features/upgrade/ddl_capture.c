@@ -11,7 +11,7 @@
  * table before its rows.  Commands that fire no event trigger, such as those on roles and event
  * triggers, are recorded by the hook.
  *
- * Temporary objects and subscriptions are not replicated.  Large objects, databases and passwords
+ * Temporary objects and subscriptions are not replicated.  Large objects and materialized views
  * are copied at the cutover (src/bin/upgrade).
  */
 #include "postgres.h"
@@ -21,6 +21,7 @@
 #include "access/table.h"
 #include "access/xact.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_authid.h"
 #include "catalog/pg_type.h"
 #include "commands/event_trigger.h"
 #include "commands/extension.h"
@@ -28,17 +29,23 @@
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "nodes/parsenodes.h"
+#include "utils/acl.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
+#include "utils/syscache.h"
 #include "utils/timestamp.h"
 
 #include "base/compat.h"
+#include "base/conninfo.h"
+#include "base/guc.h"
 #include "commit/standby_cluster_readonly.h"
+#include "commit/subscription_stream.h"
 #include "ddl.h"
+#include "features/settings/settings.h"
 #include "sql/sql.h"
 
 PG_FUNCTION_INFO_V1(pgq_note_command);
@@ -61,6 +68,7 @@ static bool is_excluded_from_replication(const Node *stmt);
 static bool is_grant_on_temp_relation(const Node *stmt);
 static void invalidate_relcache_on_schema_rename(const Node *stmt);
 static void insert_command_row(const PgqDdlCommand *command);
+static void insert_command_text(text *sql);
 static Datum build_settings_array(void);
 
 /* ---- tracking the current command -------------------------------------------------------- */
@@ -351,12 +359,89 @@ command_text_for_replication(const PgqDdlCommand *command)
 	return sql;
 }
 
+static void
+insert_command_row(const PgqDdlCommand *command)
+{
+	insert_command_text(command_text_for_replication(command));
+}
+
+/* Return true for a role whose password each cluster chooses itself. */
+static bool
+is_internal_role(const char *name)
+{
+	char		members[PGQ_CONNINFO_VALUE_SIZE];
+
+	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", members, sizeof(members));
+	return strcmp(name, members) == 0 || strcmp(name, PGQ_PROXY_ROLE) == 0 ||
+		strcmp(name, PGQ_UPGRADE_ROLE) == 0;
+}
+
+static bool
+has_password_option(List *options)
+{
+	ListCell   *cell;
+
+	foreach(cell, options)
+	{
+		if (strcmp(lfirst_node(DefElem, cell)->defname, "password") == 0)
+			return true;
+	}
+	return false;
+}
+
+/* Record a command that gives the role the password hash that it has here, or none. */
+static void
+record_password(const char *role, const char *other_options)
+{
+	const char *hash = NULL;
+	HeapTuple	row;
+	bool		is_null;
+
+	if (is_internal_role(role))
+		return;
+	CommandCounterIncrement();
+	row = SearchSysCache1(AUTHNAME, CStringGetDatum(role));
+	if (HeapTupleIsValid(row))
+	{
+		Datum		value = SysCacheGetAttr(AUTHNAME, row, Anum_pg_authid_rolpassword, &is_null);
+
+		hash = is_null ? NULL : quote_literal_cstr(TextDatumGetCString(value));
+		ReleaseSysCache(row);
+	}
+	insert_command_text(cstring_to_text(psprintf("ALTER ROLE %s %sPASSWORD %s", quote_identifier(role),
+												 other_options, hash != NULL ? hash : "NULL")));
+}
+
 /*
- * Insert the command into quorum_upgrade.commands.  We write to the heap directly, so that the user
+ * After a command has set a password or dropped roles, record commands that end the old logins in
+ * the other cluster too.  A dropped role remains there until the cutover (see
+ * pgq_ddl_is_replicated_global_command()).  Called from the ProcessUtility hook.
+ */
+void
+pgq_ddl_capture_login_change(const Node *stmt)
+{
+	const CreateRoleStmt *create = (const CreateRoleStmt *) stmt;
+	const AlterRoleStmt *alter = (const AlterRoleStmt *) stmt;
+	ListCell   *cell;
+
+	if (IsA(stmt, CreateRoleStmt) && has_password_option(create->options) && is_capture_enabled())
+		record_password(create->role, "");
+	else if (IsA(stmt, AlterRoleStmt) && has_password_option(alter->options) &&
+			 is_capture_enabled())
+		record_password(get_rolespec_name(alter->role), "");
+	else if (IsA(stmt, DropRoleStmt) && is_capture_enabled())
+	{
+		foreach(cell, ((const DropRoleStmt *) stmt)->roles)
+			record_password(lfirst_node(RoleSpec, cell)->rolename, "NOLOGIN ");
+	}
+}
+
+/*
+ * Insert a command into quorum_upgrade.commands.  We write to the heap directly, so that the user
  * needs no privilege on that table.
  */
 static void
-insert_command_row(const PgqDdlCommand *command)
+insert_command_text(text *sql)
 {
 	Oid			schema = get_namespace_oid(PGQ_COMMANDS_SCHEMA, false);
 	Relation	table = table_open(get_relname_relid(PGQ_COMMANDS_TABLE, schema), RowExclusiveLock);
@@ -369,7 +454,7 @@ insert_command_row(const PgqDdlCommand *command)
 	values[PGQ_COMMAND_ID - 1] = Int64GetDatum(GetCurrentTimestamp());
 	values[PGQ_COMMAND_ROLE - 1] = CStringGetTextDatum(GetUserNameFromId(GetUserId(), false));
 	values[PGQ_COMMAND_SETTINGS - 1] = build_settings_array();
-	values[PGQ_COMMAND_TEXT - 1] = PointerGetDatum(command_text_for_replication(command));
+	values[PGQ_COMMAND_TEXT - 1] = PointerGetDatum(sql);
 	simple_heap_insert(table, heap_form_tuple(RelationGetDescr(table), values, nulls));
 	table_close(table, NoLock);
 }

@@ -9,6 +9,9 @@
  * that libpq and other drivers move on to a writable server (target_session_attrs).  Implements
  * rules Z1 and Z4.
  *
+ * A standby cluster receives all new rows, but no revoked memberships or changed access rules.
+ * Only roles that may read all data in any case can therefore read tables there (rule Z8).
+ *
  * During a cutover, new sessions wait in both clusters until one of them accepts writes.  Otherwise
  * clients would find no writable server at all.
  *
@@ -20,13 +23,17 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_authid.h"
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
 #include "replication/logicalworker.h"
 #include "storage/condition_variable.h"
 #include "storage/proc.h"
 #include "storage/procarray.h"
+#include "utils/acl.h"
 #include "utils/guc.h"
+#include "utils/lsyscache.h"
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
@@ -299,6 +306,78 @@ pgq_standby_cluster_drain_writers(int64 timeout_us)
 
 /* ---- new sessions ---- */
 
+#define STALE_ACCESS_DETAIL \
+	"Clients use the other cluster of a major upgrade. This one may have outdated privileges and " \
+	"access rules, so only superusers and roles with REPLICATION can read its tables."
+
+static void
+wait_for_cutover(void)
+{
+	ConditionVariablePrepareToSleep(&shared->wait_ended);
+	while (pg_atomic_read_u64(&shared->wait_until) > pgq_now_mono())
+		(void) ConditionVariableTimedSleep(&shared->wait_ended, CUTOVER_POLL_MS, PG_WAIT_EXTENSION);
+	ConditionVariableCancelSleep();
+}
+
+/*
+ * Reject a login to a standby cluster, unless the role is a superuser, has REPLICATION, or has the
+ * privileges of pg_monitor.  If a cutover is in progress, first wait for its outcome.
+ *
+ * Called from ClientAuthentication_hook after successful authentication.  At any later point, libpq
+ * would not try its next host.
+ */
+void
+pgq_standby_cluster_check_login(const char *user)
+{
+	Oid			role;
+
+	if (likely(!pgq_is_standby_cluster()))
+		return;
+	role = get_role_oid(user, true);
+	if (OidIsValid(role) && (superuser_arg(role) || has_rolreplication(role) ||
+							 has_privs_of_role(role, ROLE_PG_MONITOR)))
+		return;
+	wait_for_cutover();
+	if (pgq_is_standby_cluster())
+		ereport(FATAL,
+				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+				 errmsg("this server belongs to a standby cluster, which accepts no applications"),
+				 errdetail(STALE_ACCESS_DETAIL),
+				 errhint("List the servers of both clusters in the connection string.")));
+}
+
+static bool
+is_user_table(const RangeTblEntry *entry)
+{
+	return entry->rtekind == RTE_RELATION && entry->relid >= FirstNormalObjectId &&
+		entry->relkind != RELKIND_VIEW &&
+		get_rel_namespace(entry->relid) != get_namespace_oid("quorum", true);
+}
+
+/*
+ * Terminate a session in a standby cluster that uses a user's table, unless its login role is a
+ * superuser or has REPLICATION.  This concerns monitoring roles, and sessions that began before the
+ * cutover.  Called from ExecutorCheckPerms_hook.
+ */
+void
+pgq_standby_cluster_check_query(List *range_table)
+{
+	ListCell   *cell;
+
+	if (likely(!pgq_is_standby_cluster()) || MyBackendType != B_BACKEND ||
+		superuser_arg(GetAuthenticatedUserId()) || has_rolreplication(GetAuthenticatedUserId()))
+		return;
+	foreach(cell, range_table)
+	{
+		if (is_user_table(lfirst(cell)))
+			ereport(FATAL,
+					(errcode(ERRCODE_ADMIN_SHUTDOWN),
+					 errmsg("terminating connection because this server belongs to a standby cluster"),
+					 errdetail(STALE_ACCESS_DETAIL),
+					 errhint("Reconnect with a connection string that names the servers of both clusters.")));
+	}
+}
+
 /*
  * Make a new session on the leader of a standby cluster read-only by default.  If a cutover is in
  * progress, first wait for its outcome, unless is_exempt_from_wait() returns true.
@@ -315,13 +394,7 @@ pgq_standby_cluster_wait_and_set_read_only(bool (*is_exempt_from_wait) (void))
 		return;
 	my_pid_entry = &shared->read_only_pids[MyProc - ProcGlobal->allProcs];
 	if (pg_atomic_read_u64(&shared->wait_until) > pgq_now_mono() && !is_exempt_from_wait())
-	{
-		ConditionVariablePrepareToSleep(&shared->wait_ended);
-		while (pg_atomic_read_u64(&shared->wait_until) > pgq_now_mono())
-			(void) ConditionVariableTimedSleep(&shared->wait_ended, CUTOVER_POLL_MS,
-											   PG_WAIT_EXTENSION);
-		ConditionVariableCancelSleep();
-	}
+		wait_for_cutover();
 
 	/*
 	 * Register our PID first, then recheck that this is a standby cluster.  In the other order the

@@ -8,6 +8,8 @@
 
 #include "postgres.h"
 
+#include "nodes/pg_list.h"
+
 #include "core/quorum_types.h"
 
 extern void pgq_standby_cluster_init(void);
@@ -25,6 +27,9 @@ extern bool pgq_standby_cluster_drain_writers(int64 timeout_us);
 extern void pgq_standby_cluster_pause_new_sessions(void);
 
 extern void pgq_standby_cluster_resume_new_sessions(void);
+
+extern void pgq_standby_cluster_check_login(const char *user) pg_attribute_hot;
+extern void pgq_standby_cluster_check_query(List *range_table) pg_attribute_hot;
 
 extern void pgq_standby_cluster_wait_and_set_read_only(bool (*is_exempt_from_wait) (void))
 			pg_attribute_hot;
