@@ -1,0 +1,200 @@
+# Test that an upgrade with a copy loses no data and restores no access, although logical replication omits much:
+# templates, new databases, unlogged tables, materialized views, passwords and access rules.
+
+use QuorumTest;
+use QuorumByCommand;
+use QuorumMajorUpgrade;
+use QuorumStrict admit => ['host all leaked,dropped 127.0.0.1/32 scram-sha-256'];
+
+my ($release, $new_port, @upgrade) = QuorumMajorUpgrade::cluster();
+my ($old_port, $copy) = ($port{1}[0], directory(2) . ".$release");
+my ($rc, $out, $err);
+QuorumMajorUpgrade::pass_checks($release);
+
+sub at { return QuorumMajorUpgrade::at(@_) }
+
+sub succeeds
+{
+	my ($what, @command) = @_;
+	($rc, $out, $err) = run_it(@command);
+	return is($rc, 0, $what) || diag($out, $err);
+}
+
+sub is_refused
+{
+	my ($what, $reason, @options) = @_;
+	($rc, $out, $err) = run_it(@upgrade, '--yes', @options);
+	return like("$rc $err", qr/^1 .*$reason/s, $what) || diag($out);
+}
+
+# Run SQL in the database "closed", which otherwise allows no connections.
+sub in_closed
+{
+	my ($port, $sql) = @_;
+	at($port, 'postgres', 'ALTER DATABASE closed ALLOW_CONNECTIONS true');
+	my $result = at($port, 'closed', $sql);
+	at($port, 'postgres', 'ALTER DATABASE closed ALLOW_CONNECTIONS false');
+	return $result;
+}
+
+sub can_log_in
+{
+	my ($port, $role, $password) = @_;
+	my $target = "host=127.0.0.1 port=$port dbname=shop user=$role password=$password";
+	return (run_it('psql', '-Xw', '-d', $target, '-c', ''))[0] == 0;
+}
+
+# ---- the old cluster and its copy ----------------------------------------------------------------
+
+my $rule = 'host shop contractor 127.0.0.7/32 scram-sha-256';
+succeeds('an access rule', qw(pg_quorum hba add -D), directory(1), $rule);
+is(at($old_port, 'shop', <<'SQL'), '', 'objects that are not replicated');
+CREATE ROLE app; GRANT CREATE ON SCHEMA public TO app;
+CREATE ROLE leaked LOGIN SUPERUSER PASSWORD 'first'; CREATE ROLE dropped LOGIN SUPERUSER PASSWORD 'first';
+CREATE DATABASE blueprint IS_TEMPLATE true;
+CREATE DATABASE closed IS_TEMPLATE true ALLOW_CONNECTIONS false;
+SET ROLE app;
+CREATE FUNCTION unprivileged(int) RETURNS bool LANGUAGE plpgsql IMMUTABLE AS $$ BEGIN
+	IF current_user <> 'app' THEN RAISE WARNING 'run by %', current_user; END IF; RETURN true; END $$;
+CREATE DOMAIN checked AS int CHECK (unprivileged(VALUE));
+CREATE UNLOGGED TABLE staging (gone int, id checked PRIMARY KEY, note text, at timestamptz, part float8);
+ALTER TABLE staging DROP gone; CREATE INDEX ON staging (id) WHERE unprivileged(1);
+CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1);
+CREATE MATERIALIZED VIEW frozen AS TABLE orders; CREATE MATERIALIZED VIEW cleared AS TABLE orders;
+CREATE MATERIALIZED VIEW totals AS SELECT count(*) FROM orders; CREATE UNIQUE INDEX ON totals (count);
+CREATE MATERIALIZED VIEW nothing AS SELECT 1 WHERE false WITH NO DATA;
+INSERT INTO orders VALUES (2);
+RESET ROLE;
+ALTER DATABASE shop SET extra_float_digits = -10; ALTER DATABASE shop SET DateStyle = 'SQL, DMY';
+SQL
+is(at($old_port, 'blueprint', <<'SQL') . in_closed($old_port, 'CREATE TABLE kept (i int)'), '', '... and templates');
+CREATE TABLE prices (id serial PRIMARY KEY, cents int); INSERT INTO prices (cents) VALUES (100);
+CREATE TRIGGER spare BEFORE UPDATE ON prices FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
+ALTER TABLE prices ENABLE ALWAYS TRIGGER spare;
+SQL
+succeeds('the copy is ready', @upgrade);
+
+# ---- logins that end in one cluster end in the other ---------------------------------------------
+
+ok(can_log_in($new_port, $_, 'first'), "the superuser $_ can log in to the copy") for qw(leaked dropped);
+at($old_port, 'shop', q{BEGIN; ALTER ROLE leaked PASSWORD 'second'; DROP ROLE dropped; COMMIT});
+wait_until('the new password', sub { can_log_in($new_port, 'leaked', 'second') });
+ok(!can_log_in($new_port, $_, 'first'), "... but not after the role is $_") for qw(leaked dropped);
+
+# ---- refusals, and the ways out ------------------------------------------------------------------
+
+at($old_port, 'postgres', 'CREATE DATABASE tenant');
+at($old_port, 'tenant', 'CREATE TABLE rows (i int)');
+is_refused('a new database stops the cutover', qr/databases differ.* lacks: tenant$/ms);
+{
+	local $ENV{PGOPTIONS} = '-c quorum.write_in_standby=on';
+	my $dump = (run_it('pg_dump', '--create', '-d', "host=$sockets port=$old_port dbname=tenant"))[1];
+	succeeds('... until it is created there',
+		\$dump, 'psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-d', "host=$sockets port=$new_port dbname=postgres");
+}
+succeeds('the access rule is removed', qw(pg_quorum hba remove -D), directory(1), $rule);
+is_refused('... which stops the cutover', qr/access rules differ.* has: host shop contractor 127\.0\.0\.7 /s);
+succeeds('... until it is removed there', QuorumMajorUpgrade::program('pg_quorum'), qw(hba remove -D), $copy, $rule);
+is_refused('a copy without a standby gets no clients', qr/no standby of the PostgreSQL $release cluster/);
+QuorumMajorUpgrade::add_standby($release);
+
+at($old_port, 'blueprint', 'CREATE VIEW later AS SELECT 1');
+is_refused('DDL in a template stops the cutover', qr/schema of database "blueprint" differs/);
+at($old_port, 'blueprint', 'DROP VIEW later');
+
+at($old_port, 'shop', 'CREATE UNLOGGED TABLE large (t text); ALTER TABLE large ALTER t SET STORAGE EXTERNAL');
+at($old_port, 'shop', q{INSERT INTO large SELECT repeat('x', 1000000) FROM generate_series(1, 105)});
+is_refused('so does a large unlogged table',
+	qr/too many rows that are not replicated: \d+ MB, the most in public\.large/);
+at($old_port, 'shop',
+	q{TRUNCATE large; INSERT INTO large SELECT repeat(n::text, 1000000) FROM generate_series(1, 9) n});
+
+if (QuorumMajorUpgrade::major() >= 16)
+{
+	at($old_port, 'shop', 'REVOKE TRUNCATE ON orders FROM app');
+	is_refused('... and a table whose owner could not apply its rows', qr/owner of table public\.orders may not/);
+	at($old_port, 'shop', 'GRANT TRUNCATE ON orders TO app');
+}
+
+# ---- the cutover carries all rows over -----------------------------------------------------------
+
+is(at($old_port, 'shop', <<'SQL'), '', 'rows change in relations that are not replicated');
+SET ROLE app;
+INSERT INTO staging SELECT n, E'a "b",\\\n' || n, '2020-03-04 05:06+00', n / 3.0 FROM generate_series(1, 500) n;
+INSERT INTO staging (id, note) VALUES (0, '');
+REFRESH MATERIALIZED VIEW totals; REFRESH MATERIALIZED VIEW nothing; REFRESH MATERIALIZED VIEW cleared WITH NO DATA;
+INSERT INTO orders VALUES (3);
+RESET ROLE;
+SQL
+at($old_port, 'blueprint', 'UPDATE prices SET cents = 250; INSERT INTO prices (cents) VALUES (300)');
+at($old_port, 'tenant', 'INSERT INTO rows VALUES (7)');
+in_closed($old_port, 'INSERT INTO kept VALUES (8)');
+
+# The schema of "tenant" is the last to be compared.  Change rows then, after they have been copied once.
+my ($programs) = grep { /^--new-bindir/ } @upgrade;
+my $psql = "env -u PGOPTIONS psql -Xq -h $sockets -p $old_port";
+succeeds('the cutover', @upgrade, '--yes', QuorumMajorUpgrade::replaced($release, $programs, 'pg_dump', <<"END"));
+case "\$*" in *tenant*)
+	$psql shop -c 'REFRESH MATERIALIZED VIEW CONCURRENTLY totals'
+	$psql blueprint -c 'UPDATE prices SET cents = 350 WHERE id = 2'
+esac
+exec "\$BIN/pg_dump" "\$@"
+END
+unlike($err, qr/run by/, '... runs no function of an owner as a superuser');
+diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
+
+my $digest = q{SELECT count(*), sum(hashtext(concat(id, note, extract(epoch FROM at), float8send(part)))),
+	count(note), (SELECT sum(hashtext(t)) FROM large) FROM staging};
+my $by_index = 'SET enable_seqscan = off; SELECT count(*) FROM staging WHERE id IN (7, 500)';
+is(at($new_port, 'shop', $digest), at($old_port, 'shop', $digest), 'unlogged tables have their rows');
+is(at($new_port, 'shop', "SET ROLE app; $by_index; RESET ALL; RESET ROLE"), '2', '... and indexes');
+is(at($new_port, 'shop', 'TABLE totals'), '3', 'a materialized view has the rows of its last refresh');
+is(at($new_port, 'shop', 'TABLE frozen'), '1', '... also if that is older than the copy');
+is(at($new_port, 'shop', 'SELECT count(*) FROM nothing'), '0', '... or found no rows');
+like(at($new_port, 'shop', 'TABLE cleared'), qr/has not been populated/, '... or was WITH NO DATA');
+is(at($new_port, 'blueprint', 'INSERT INTO prices (cents) VALUES (400); TABLE prices ORDER BY 1'),
+	"1|250\n2|350\n3|400", 'a template has its rows and sequences');
+is(at($new_port, 'blueprint', q{SELECT tgenabled FROM pg_trigger WHERE tgname = 'spare'}), 'A', '... and triggers');
+is(at($new_port, 'tenant', 'TABLE rows'), '7', 'the new database has its rows');
+is(at($_, 'postgres', q{SELECT datallowconn FROM pg_database WHERE datname = 'closed'}), 'f', 'a database stays closed')
+  for $old_port, $new_port;
+is(in_closed($new_port, 'TABLE kept'), '8', '... and has its rows');
+
+# ---- no backup has the password of the subscriptions ---------------------------------------------
+
+is(at($old_port, 'postgres', q{SELECT bool_or(subconninfo ~ 'pass') FROM pg_subscription}),
+	'f', 'the subscriptions name no password');
+is_deeply([ glob "$copy/*pgpass* " . directory(5) . '/*pgpass*' ], [], '... and no file has one');
+
+# ---- the way back --------------------------------------------------------------------------------
+
+at($new_port, 'postgres', 'CREATE DATABASE newer');
+is_refused('a new database stops the way back', qr/databases differ.* lacks: newer$/ms, '--back');
+at($new_port, 'postgres', 'DROP DATABASE newer');
+at($new_port, 'shop', 'DELETE FROM staging WHERE id > 9; DELETE FROM orders; REFRESH MATERIALIZED VIEW frozen');
+
+# Interrupt the way back after its first step.  The clients then stay with the new cluster, whose rows are the newer.
+at($new_port, 'postgres', 'SELECT quorum.demote_cluster(turn + 1) FROM quorum.get_turn()');
+succeeds('an interrupted way back is abandoned', @upgrade, '--yes');
+my $left = 'SELECT (SELECT count(*) FROM staging), count(*) FROM frozen';
+is(at($new_port, 'shop', $left), '10|0', '... without a change of the rows');
+
+# The new cluster's password for the old one changes with its secret.
+succeeds('a rotation', QuorumMajorUpgrade::program('pg_quorum'), qw(rotate --yes -D), $copy);
+succeeds('the way back', @upgrade, '--yes', '--back');
+is(at($old_port, 'shop', $left) . ' ' . at($old_port, 'blueprint', 'SELECT max(id) FROM prices'),
+	'10|0 3', '... carries the rows back');
+
+# ---- finishing the upgrade -----------------------------------------------------------------------
+
+succeeds('the second cutover', @upgrade, '--yes');
+at($new_port, 'postgres', 'CREATE DATABASE newer');
+local $ENV{PGOPTIONS} = '-c quorum.write_in_standby=on';
+my @old = ('psql', '-Xq', '-d', "host=$sockets port=$old_port dbname=postgres", '-c');
+run_it(@old, 'CREATE DATABASE behind');
+is_refused('a database that only the old cluster has stops --finish',
+	qr/databases differ.* lacks: behind$/ms, '--finish');
+run_it(@old, 'DROP DATABASE behind');
+succeeds('one that only the new cluster has does not', @upgrade, '--yes', '--finish');
+
+done_testing();
