@@ -161,9 +161,16 @@ for my $data (qw(base/5/PG_VERSION base/backups pg_quorum/pgsql_tmp.rewind))
 	up_start(1, @first, $permit);
 	ok(up_finish(1) == 1 && rmdir directory(1) . "/$data", "a directory with $data is not emptied");
 }
+for my $file (qw(base/5/base.tar.gz base/.notes pg_quorum/secret pg_quorum/state.copy pgsql_tmp.quorum/secret))
+{
+	append_to_file(directory(1) . "/$file", "the only copy\n");
+	up_start(1, @first, $permit);
+	ok(up_finish(1) == 1 && unlink(directory(1) . "/$file"), "a directory with the file $file is not emptied");
+}
 up_start(1, @first, $permit);
 ok(up_wait_for(1, qr/n1 is no longer a member.*"n1" is now a voter/s) && wait_for_rows(1),
 	'the first server is replaced, not created again');
+like(up_output(1), qr{^removed \S+/base/5/16384, }m, '... and the removed files are printed');
 
 my ($moved) = grep { $_ != leader() } 2, 3;
 up_kill($moved);

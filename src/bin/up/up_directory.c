@@ -8,6 +8,7 @@
 #include "up.h"
 
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <signal.h>
 #include <sys/file.h>
 #include <sys/stat.h>
@@ -29,56 +30,70 @@ up_path(const Up *up, const char *name)
 	return psprintf("%s/%s", up->setup.server.directory, name);
 }
 
-/*
- * Directories that a running server may create again after its volume has been emptied.  Replay
- * does that until the server has stopped, and releases 1.5 and 1.8 also write their own files.
- */
-static const char *const leftovers[] = {PGQ_KEY_DIR, PGQ_KEY_DIR_PARENT, "pg_quorum", "base"};
-
-static bool
-is_leftover(const char *name)
-{
-	for (size_t i = 0; i < lengthof(leftovers); i++)
-		if (strcmp(name, leftovers[i]) == 0)
-			return true;
-	return false;
-}
-
-static bool
-can_remain_on_empty_volume(const char *name)
-{
-	return strcmp(name, "lost+found") == 0 || is_leftover(name);
-}
+#define TEMPORARY			"?(.tmp*([0-9]))"
+#define CERTIFICATE_FILES	"@(server.pem|root.crt|unverified|README)" TEMPORARY
 
 /*
- * Return true if a leftover is a link or file, except for the link to the key directory, or holds
- * more than a server recreates.
+ * What a running server may create again after its volume has been emptied, as fnmatch() patterns.
+ * Replay does that until the server has stopped, and releases 1.5 and 1.8 also write their own
+ * files.  None of them has a secret, a PG_VERSION, or the data that a rewind has moved aside.
  */
-static bool
-leftovers_may_have_data(const Up *up)
+static const struct
+{
+	mode_t		type;
+	const char *pattern;
+}			leftovers[] = {
+	{S_IFDIR, "@(base|pg_quorum|" PGQ_KEY_DIR_PARENT "|" PGQ_KEY_DIR ")"},
+	{S_IFDIR, "base/@(+([0-9])|pgsql_tmp)"},
+	{S_IFREG, "base/+([0-9])/+([0-9])?(_fsm|_vm|_init)?(.+([0-9]))"},
+	{S_IFREG, "base/pgsql_tmp.visit"},
+	{S_IFREG, "base/pgsql_tmp/pgsql_tmp*"},
+	{S_IFREG, "pg_quorum/@(state|state.prev|reserve|disk|archived|cached|databases|history|members|origins|"
+	"positions|restart|settings|sites|temporary|trying|undo|pgsql_tmp.*)" TEMPORARY},
+	{S_IFLNK, PGQ_KEY_DIR},
+	{S_IFREG, PGQ_KEY_DIR "/" CERTIFICATE_FILES},
+	{S_IFDIR, PGQ_KEY_DIR_TARGET},
+	{S_IFREG, PGQ_KEY_DIR_TARGET "/" CERTIFICATE_FILES}
+};
+
+/* Return the file type if this entry of the node's directory is a leftover, and otherwise 0. */
+static mode_t
+leftover_type(const Up *up, const char *name)
 {
 	struct stat status;
 
+	if (lstat(up_path(up, name), &status) != 0)
+		return 0;
 	for (size_t i = 0; i < lengthof(leftovers); i++)
-		if (lstat(up_path(up, leftovers[i]), &status) == 0 ?
-			!S_ISDIR(status.st_mode) && strcmp(leftovers[i], PGQ_KEY_DIR) != 0 : errno != ENOENT)
-			return true;
+		if ((status.st_mode & S_IFMT) == leftovers[i].type &&
+			fnmatch(leftovers[i].pattern, name, FNM_PATHNAME | FNM_EXTMATCH) == 0)
+			return leftovers[i].type;
+	return 0;
+}
 
-	/* A subdirectory has data that were moved aside for a rewind, or the WAL that it saved. */
-	foreach_dir_entry(entry, up_path(up, "pg_quorum"))
-		if (entry->d_name[0] != '.' &&
-			(lstat(up_path(up, psprintf("pg_quorum/%s", entry->d_name)), &status) != 0 ||
-			 !S_ISREG(status.st_mode)))
-			return true;
+/*
+ * Return true if the node's directory has only leftovers below "prefix", which is empty or ends in
+ * a slash.  An entry named "ignored" does not count.  If "erase" is set, remove and print them.
+ */
+static bool
+walk_leftovers(const Up *up, const char *prefix, const char *ignored, bool erase)
+{
+	foreach_dir_entry(entry, up_path(up, prefix))
+	{
+		const char *name = psprintf("%s%s", prefix, entry->d_name);
+		mode_t		type;
 
-	/* Replay creates only files of relations, in directories that are named after an OID. */
-	foreach_dir_entry(entry, up_path(up, "base"))
-		if (entry->d_name[0] != '.' && strcmp(entry->d_name, "pgsql_tmp") != 0 &&
-			(entry->d_name[strspn(entry->d_name, "0123456789")] != '\0' ||
-			 lstat(up_path(up, psprintf("base/%s/PG_VERSION", entry->d_name)), &status) == 0 ||
-			 errno != ENOENT))
-			return true;
-	return false;
+		if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 || strcmp(name, ignored) == 0)
+			continue;
+		type = leftover_type(up, name);
+		if (type == 0 || (type == S_IFDIR && !walk_leftovers(up, psprintf("%s/", name), ignored, erase)))
+			return false;
+		if (erase && remove(up_path(up, name)) != 0)
+			return refuse("could not remove \"%s\": %m", NULL, up_path(up, name));
+		if (erase)
+			printf("removed %s, which a server wrote after its data were deleted\n", up_path(up, name));
+	}
+	return true;
 }
 
 /*
@@ -88,10 +103,8 @@ leftovers_may_have_data(const Up *up)
 bool
 up_directory_is_empty(const Up *up)
 {
-	const char *directory = up->setup.server.directory;
-
-	return directory_has_only(directory, is_leftover) && !leftovers_may_have_data(up) &&
-		!(up->self.is_witness && exists_in_directory(directory, "pg_quorum/state"));
+	return walk_leftovers(up, "", "", false) &&
+		!(up->self.is_witness && exists_in_directory(up->setup.server.directory, "pg_quorum/state"));
 }
 
 /*
@@ -101,10 +114,8 @@ up_directory_is_empty(const Up *up)
 void
 up_directory_remove_leftovers(const Up *up)
 {
-	if (!up_directory_is_empty(up))
-		return;
-	for (size_t i = 0; i < lengthof(leftovers); i++)
-		(void) remove_tree(up_path(up, leftovers[i]));
+	if (up_directory_is_empty(up))
+		(void) walk_leftovers(up, "", "", true);
 }
 
 /*
@@ -140,7 +151,7 @@ up_directory_prepare_and_lock(const Up *up)
 	 * initdb and pg_basebackup reject lost+found.  rmdir() fails if it has any contents, and fsck
 	 * creates it again when it is needed.
 	 */
-	if (directory_has_only(directory, can_remain_on_empty_volume))
+	if (walk_leftovers(up, "", "lost+found", false))
 	{
 		(void) rmdir(up_path(up, "lost+found"));
 		(void) fchmod(fd, PG_DIR_MODE_OWNER);
