@@ -130,7 +130,8 @@ sub write_pages_ahead
 
 	@$course{qw(step host)} = ('lying', $leader);
 	($course->{led}) = $self->served;
-	$self->{cluster}->network->drop($leader->{number}, $_->{number}, 100, $leader->{port}) for $self->other_nodes($leader);
+	$self->{cluster}->network->drop($leader->{number}, $_->{number}, 100, $leader->{port})
+	  for $self->other_nodes($leader);
 	File::Copy::copy("$leader->{dir}/global/pg_control", $control) or die "$control: $!\n";
 	my (undef, $text) = $self->{answer}->(
 		$leader, q{BEGIN;
@@ -186,7 +187,10 @@ sub force_until
 	}
 	$self->{count}{'forced after damage'}++ if $role =~ /^leader$/m;
 	$self->later(2, "$first->{name} may start", sub { delete $self->{reviving}{ $first->{name} } });
-	$self->later($self->between(4, 12), 'the others may start', sub { delete $self->{reviving}{ $_->{name} } for @rest });
+	$self->later(
+		$self->between(4, 12),
+		'the others may start',
+		sub { delete $self->{reviving}{ $_->{name} } for @rest });
 	return;
 }
 

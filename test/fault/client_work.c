@@ -484,8 +484,10 @@ some_kind(void)
 
 	if (resident)
 	{
+		static int	turn = 0;
+
 		reader = lock_token != 0;
-		return draw(2) == 0 ? LOCK : LIST;
+		return turn++ % 3 == 0 ? LIST : LOCK;
 	}
 	if (!reader && draw(10) == 0)
 		return CLOCK;

@@ -48,8 +48,7 @@ sub page_changes
 $cluster->on_leader('CREATE TABLE t (id int PRIMARY KEY); CREATE ROLE app LOGIN; GRANT ALL ON t TO app');
 my $damaged = $cluster->leader;
 $cluster->on_leader('CHECKPOINT');
-my ($lsn, $file, $offset) = split /\|/, $cluster->on_leader(
-	q{SELECT lsn - '0/0', file_name, file_offset
+my ($lsn, $file, $offset) = split /\|/, $cluster->on_leader(q{SELECT lsn - '0/0', file_name, file_offset
 	FROM pg_logical_emit_message(true, 'x', repeat('x', 40000)) lsn, pg_walfile_name_offset(lsn - 10000)});
 $cluster->wait_until('ack_floor', sub { QuorumState::of($damaged)->{floor_lsn} >= $lsn });
 $cluster->kill_all($damaged);
@@ -108,13 +107,14 @@ like($reader->error, qr/FATAL: +57P01: $refusal/, 'a session from before the pro
 like(error_of($damaged, "SET quorum.read_consistency = local; $_"), qr/ERROR: +$refusal/, "a superuser cannot run $_")
   for 'TABLE t', 'INSERT INTO t VALUES (3)', 'VACUUM t', 'CREATE INDEX ON t (id)', 'SELECT lo_create(0)';
 is( error_of(
-		$damaged,
-		'SET quorum.read_consistency = local; SELECT count(attname) FROM pg_attribute',
+		$damaged, 'SET quorum.read_consistency = local; SELECT count(attname) FROM pg_attribute',
 		'application_name=pg_quorum'),
 	'',
 	'the command can read the catalogs');
-like_eventually(sub { $cluster->log_since($damaged, $offset) },
-	qr/autovacuum worker FATAL: +$refusal/, 'autovacuum is stopped');
+like_eventually(
+	sub { $cluster->log_since($damaged, $offset) },
+	qr/autovacuum worker FATAL: +$refusal/,
+	'autovacuum is stopped');
 
 # A segment switch flushes the WAL.
 $damaged->safe_psql(
@@ -125,8 +125,10 @@ is(page_changes($damaged), '', 'no record changes a page');
 
 # ---- the only copy ----
 
-like(output_of($damaged, 'remove', $_->{quorum_name}, '--yes'), qr/is no longer a member/, "$_->{quorum_name} can be removed")
-  for $intact, $behind;
+like(
+	output_of($damaged, 'remove', $_->{quorum_name}, '--yes'),
+	qr/is no longer a member/,
+	"$_->{quorum_name} can be removed") for $intact, $behind;
 is_eventually(sub { $cluster->ask($damaged, 'SELECT count(*) FROM t') }, 1992, 'the only copy can be read');
 is(error_of($damaged, 'INSERT INTO t VALUES (4)', 'user=app'), '', '... and written');
 like(
