@@ -4,6 +4,7 @@
 use QuorumTest;
 use QuorumByCommand;
 use QuorumMajorUpgrade;
+use QuorumStrict admit => [ 'host all ' . getpwuid($<) . ' 127.0.0.1/32 scram-sha-256' ];
 
 my $place = '/usr/local/lib/pg_quorum-applications';
 plan skip_all => "no applications are installed: APPLICATIONS=1 test/install-deps.sh does it"

@@ -109,13 +109,6 @@ is_refused('so does a large unlogged table',
 at($old_port, 'shop',
 	q{TRUNCATE large; INSERT INTO large SELECT repeat(n::text, 1000000) FROM generate_series(1, 9) n});
 
-if (QuorumMajorUpgrade::major() >= 16)
-{
-	at($old_port, 'shop', 'REVOKE TRUNCATE ON orders FROM app');
-	is_refused('... and a table whose owner could not apply its rows', qr/owner of table public\.orders may not/);
-	at($old_port, 'shop', 'GRANT TRUNCATE ON orders TO app');
-}
-
 # ---- the cutover carries all rows over -----------------------------------------------------------
 
 is(at($old_port, 'shop', <<'SQL'), '', 'rows change in relations that are not replicated');
@@ -171,6 +164,12 @@ is_deeply([ glob "$copy/*pgpass* " . directory(5) . '/*pgpass*' ], [], '... and 
 at($new_port, 'postgres', 'CREATE DATABASE newer');
 is_refused('a new database stops the way back', qr/databases differ.* lacks: newer$/ms, '--back');
 at($new_port, 'postgres', 'DROP DATABASE newer');
+if (QuorumMajorUpgrade::release() || QuorumMajorUpgrade::major() >= 16)
+{
+	at($new_port, 'shop', 'REVOKE TRUNCATE ON orders FROM app');
+	is_refused('so does a table whose owner lacks a privilege', qr/owner of table public\.orders may not/, '--back');
+	at($new_port, 'shop', 'GRANT TRUNCATE ON orders TO app');
+}
 at($new_port, 'shop', 'DELETE FROM staging WHERE id > 9; DELETE FROM orders; REFRESH MATERIALIZED VIEW frozen');
 
 # Interrupt the way back after its first step.  The clients then stay with the new cluster, whose rows are the newer.
