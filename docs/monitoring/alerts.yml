@@ -149,13 +149,22 @@ groups:
           runbook_url: docs/runbook.md#quorumarchivefails
 
       - alert: QuorumArchiveIncomplete
-        expr: max by (job) (pg_quorum_archive_incomplete) == 1
+        expr: max by (job, instance, file) (pg_quorum_archive_incomplete) == 1
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: The WAL archive is incomplete.
-          description: Older base backups cannot be recovered past the gap. Take a new base backup.
+          summary: "The WAL archive is incomplete{{ with $labels.file }}: {{ $labels.instance }} cannot read {{ . }}{{ end }}."
+          description: A restore would end early. "pg_quorum check" says whether to repair a host or to take a new base backup.
           runbook_url: docs/runbook.md#quorumarchiveincomplete
+
+      - alert: QuorumBackupOld
+        expr: min by (job) (pg_quorum_backup_age_seconds) > 8 * 24 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last base backup ended {{ $value | humanizeDuration }} ago."
+          description: Check the backup job, and take a base backup.
+          runbook_url: docs/runbook.md#quorumbackupold
 
       - alert: QuorumArchiveFillsDisk
         expr: min by (job, instance) (pg_quorum_archive_remaining_seconds) < 2 * 24 * 3600

@@ -122,6 +122,8 @@ typedef struct HttpPostgresStatus
 	bool		archive_known;	/* the "archived" field is valid */
 	uint64_t	archived;		/* LSN up to which the WAL archive is complete */
 	bool		archive_has_gap;	/* the archive is missing WAL that no member has anymore */
+	char		archive_unreadable[32];	/* a file that this member cannot read back, or empty */
+	int64_t		backup_age;		/* seconds since the last base backup; -1 = unknown */
 	bool		archive_fails;	/* the last archiving attempt failed */
 	int64_t		archive_seconds;	/* seconds until unarchived WAL fills the disk; INT64_MAX = not
 									 * expected */

@@ -14,8 +14,8 @@
 #include "http_reason_texts.h"
 
 /*
- * Append a problem to the report, and return it.  The report has room for one problem of each
- * member and all of the cluster.  See http_problem_init() for the arguments.
+ * Append a problem to the report, and return it.  The report has room for one problem and one note
+ * of each member, and all of the cluster.  See http_problem_init() for the arguments.
  */
 HttpProblem *
 http_report_add(HttpHealthReport *report, HttpProblemKind kind, const char *member,
@@ -207,6 +207,11 @@ http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *repor
 		return;
 	}
 	check_redundancy(cluster, report);
+
+	/* A note, because nothing that waits for a healthy cluster should wait for a new backup. */
+	for (const HttpMemberHealth *m = cluster->members; m < cluster->members + cluster->count; m++)
+		if (http_problem_kind_of_reason(m->own_reason) == HTTP_PROBLEM_ARCHIVE_READ)
+			http_report_add(report, HTTP_PROBLEM_ARCHIVE_READ, m->name, m->own_reason);
 	if (cluster->manual_failover)
 		http_report_add(report, HTTP_PROBLEM_MANUAL_FAILOVER, NULL, NULL);
 }

@@ -13,7 +13,7 @@
 #include "http_problems.h"
 
 #define HTTP_MEMBERS_MAX	32
-#define HTTP_PROBLEMS_MAX	(HTTP_MEMBERS_MAX + 9)
+#define HTTP_PROBLEMS_MAX	(2 * HTTP_MEMBERS_MAX + 9)
 
 /* What the caller knows about the health of one member. */
 typedef struct HttpMemberHealth

@@ -26,6 +26,12 @@
  */
 #define PGQ_ARCHIVE_TEXT	"the WAL archive"
 
+/* Start of the status reason of a voter that fails to read the archive back.  The file follows. */
+#define PGQ_ARCHIVE_READ_TEXT	"cannot read archived file"
+
+/* A finding of quorum.check() that is neither a success nor a warning. */
+#define PGQ_ARCHIVE_NOT_VERIFIED_TEXT	"the WAL archive is not verified"
+
 /*
  * Start of the status reason of a member that has detected two servers with the same node ID.  The
  * name of the duplicated member follows.

@@ -1,7 +1,7 @@
 # Test the procedures of docs/runbook.md.  For each alert, cause the problem, check that the alert fires, run
 # the documented command, and check that its output leads to the fix.
 #
-# Other tests cover QuorumMemberDiverged (200), QuorumArchiveIncomplete (223), and QuorumSlotLow and
+# Other tests cover QuorumMemberDiverged (200), QuorumArchiveIncomplete (223), QuorumBackupOld (237), and QuorumSlotLow and
 # QuorumArchiveFillsDisk (400).
 
 use QuorumTest;
@@ -73,7 +73,8 @@ sub sure
 
 is( (run_it(
 		'pg_quorum', 'init', '--initdb', own(1),
-		'--set=archive_mode=on', '--set=archive_command=true', '--allow=127.0.0.1/32', "--token-file=$token"))[0],
+		'--set=archive_mode=on', '--set=archive_command=true', '--set=quorum.backup_max_age=0',
+		'--allow=127.0.0.1/32', "--token-file=$token"))[0],
 	0,
 	'a cluster');
 is((run_it('pg_quorum', 'join', own($_), "\@$token"))[0], 0, "n$_ joins") for 2, 3;

@@ -3,7 +3,8 @@
 # touch that member's tablespaces.
 
 use QuorumTest;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT file_of);
+use QuorumProcesses;
 use QuorumStrict admit => ['local replication all peer'];
 
 my $base = PostgreSQL::Test::Utils::tempdir();
@@ -52,12 +53,23 @@ sub archived
 }
 
 ask(1, 'CREATE TABLE t (id int)');
+
+# At a shutdown, the archiver outlives the worker that reports its progress.  End that worker early.
+my $postmaster = QuorumProcesses::postmaster_of(directory(1));
+archived($first);
+kill 'TERM', (QuorumProcesses::titled($postmaster, qr/pg_quorum archive/))[0];
+wait_until('the worker has ended', sub { !(QuorumProcesses::titled($postmaster, qr/pg_quorum archive/))[0] });
+archived($first) for 1 .. 3;
 restart();
+unlike(file_of(1, 'server.log'), qr/is missing on this server/, 'a clean restart finds no gap in a complete archive');
 ask(1, 'CHECKPOINT');
 archived($first);
 my $history = history();
 wait_until('its history', sub { -f "$first/$history" });
 
+my $missed = q{SELECT count(*) FROM quorum.check() WHERE what = 'the cluster knows of no base backup'};
+back_up();
+wait_until('the first backup is seen', sub { (ask(1, $missed) // '') eq '0' });
 archives_with(archive_to($second, 'cp'));
 wait_until('the new archive gets the history of the timeline', sub { -f "$second/$history" });
 pass('the new archive gets the history of the timeline');
@@ -65,7 +77,6 @@ archives_with(archive_to($second, 'cp -p'));
 ask(1, 'SELECT pg_sleep(2)');
 archived($second) for 1 .. 2;
 pass('an archive that takes no file twice gets on after another change of the command');
-my $missed = q{SELECT count(*) FROM quorum.check() WHERE what LIKE 'no base backup has been taken since%'};
 wait_until('check asks for a backup', sub { (ask(1, $missed) // '') eq '1' });
 
 # ---- restoring from a new repository -------------------------------------------------------------

@@ -170,6 +170,21 @@ record_problems(const QuorumView *view, const HttpHealthReport *report)
 }
 
 /*
+ * Record in quorum.history that this member cannot read the archive back.  The leader does not
+ * learn of that, because it does not degrade the cluster.
+ */
+static void
+record_unreadable_archive(const QuorumView *view, HttpProblemKind kind, const char *reason)
+{
+	static ProblemRecord record;
+	HttpProblem problem;
+
+	strlcpy(record.member, pgq_node_name, sizeof(record.member));
+	http_problem_init(&problem, kind, pgq_node_name, reason);
+	record_problem(&record, kind == HTTP_PROBLEM_ARCHIVE_READ ? &problem : NULL, view->term);
+}
+
+/*
  * Log a WARNING when the cluster has become degraded or its first problem has changed, and a LOG
  * message when it is healthy again.
  */
@@ -215,6 +230,7 @@ pgq_log_cluster_health_if_changed(const QuorumView *view)
 		pgstat_clear_snapshot();	/* the archiver's statistics are cached otherwise */
 	reason = pgq_reason_for_node_status(view, buffer);
 	kind = http_problem_kind_of_reason(reason);
+	record_unreadable_archive(view, kind, reason);
 	own_problem[0] = '\0';
 
 	/* A certificate problem comes from QuorumFacts.reason; copied back, it would never end. */

@@ -38,6 +38,7 @@
 #include "sql/sql.h"
 #include "stream/slots.h"
 #include "walarchive/walarchive.h"
+#include "worker/worker.h"
 
 #define HISTORY_FILE	"pg_quorum/history"
 
@@ -105,6 +106,7 @@ static void
 collect_archive_status(HttpPostgresStatus *server)
 {
 	PgqArchiveProgress archived;
+	PgqArchiveReadResult read = pgq_archive_get_read_result();
 
 	server->archives = XLogArchivingActive();
 	if (!server->archives)
@@ -113,6 +115,9 @@ collect_archive_status(HttpPostgresStatus *server)
 	server->archive_known = archived.lsn != InvalidXLogRecPtr;
 	server->archived = archived.lsn;
 	server->archive_has_gap = archived.hole_from < archived.hole_to;
+	strlcpy(server->archive_unreadable, read.state >= PGQ_ARCHIVE_UNREADABLE ? read.file : "",
+			sizeof(server->archive_unreadable));
+	server->backup_age = pgq_last_backup_age(archived.backup);
 	pgstat_clear_snapshot();
 	server->archive_fails = pgq_archive_is_failing();
 	server->archive_seconds = pgq_archive_secs_until_disk_full();

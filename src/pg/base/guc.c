@@ -57,6 +57,7 @@ int			pgq_rollback_keep_age = 30 * 24 * 60;
 char	   *pgq_keep_slots = "";
 bool		pgq_keep_logical_slots = true;
 char	   *pgq_restore_command = "";
+int			pgq_backup_max_age = 8 * SECS_PER_DAY;
 char	   *pgq_clone_command = "";
 int			pgq_replay_delay = 0;
 char	   *pgq_http_address = "";
@@ -159,10 +160,13 @@ static const Setting settings[] = {
 	{"quorum.keep_logical_slots", "Preserves logical replication slots across leader changes.",
 		"On PostgreSQL 17 and later, when off, only slots created with failover = true are preserved.",
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_keep_logical_slots, 0, 0},
-	{"quorum.restore_command", "Sets the command that fetches WAL from the archive when the leader has removed it.",
-		"As in restore_command, %f is the file name and %p the destination path. If empty, a "
-		"member that was down for too long is cloned.",
+	{"quorum.restore_command", "Sets the command that fetches a file from the WAL archive.",
+		"As in restore_command, %f is the file name and %p the destination path. If empty, the "
+		"archive is not verified, and a member that was down for too long is cloned.",
 	PGC_SIGHUP, 0, &pgq_restore_command, NULL, NULL, 0, 0},
+	{"quorum.backup_max_age", "Sets the age of the last base backup at which quorum.check() warns.",
+		"Applies if archive_mode is on. 0 disables the warning, for backups that PostgreSQL does not see.",
+	PGC_SIGHUP, GUC_UNIT_S, NULL, &pgq_backup_max_age, NULL, 0, INT_MAX},
 	{"quorum.clone_command", "Restores a base backup when this member needs a new copy of the data.",
 		"%p is an empty target directory, %d a target directory with the old data for a delta restore. If the command is empty or fails, pg_basebackup makes the copy.",
 	PGC_SIGHUP, GUC_SUPERUSER_ONLY, &pgq_clone_command, NULL, NULL, 0, 0},

@@ -35,6 +35,7 @@ extern bool pgq_automatic_failover; /* quorum.automatic_failover */
 extern bool pgq_serve_reads;	/* quorum.serve_reads */
 #define PGQ_SLOT_SEPARATORS ", \t\n"
 extern char *pgq_restore_command;	/* quorum.restore_command */
+extern int	pgq_backup_max_age; /* quorum.backup_max_age, seconds; 0 = no limit */
 extern char *pgq_clone_command; /* quorum.clone_command */
 extern int	pgq_replay_delay;	/* quorum.replay_delay, seconds; 0 = at once */
 

@@ -22,6 +22,7 @@
 #include "base/slot_name.h"
 #include "check.h"
 #include "core/quorum_types.h"
+#include "http/http_reason_texts.h"
 #include "slotsync/slotsync.h"
 #include "wal/wal_space_thresholds.h"
 #include "walarchive/walarchive.h"
@@ -30,30 +31,37 @@
 #define MAX_UNARCHIVED_AGE_S	3600
 
 static const char *disk_full_forecast_text(bool fails);
-static const char *add_standby_backup_hint(const char *hint);
 static bool check_archiver_failure(PgqReportFinding report);
 static void check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived);
-static void check_backup_after_archive_change(PgqReportFinding report,
-											  const PgqArchiveProgress *archived);
+static void check_backup_age(PgqReportFinding report, const PgqArchiveProgress *archived);
 static bool check_stale_open_segment(PgqReportFinding report);
 
 /*
- * Report the findings of the topic "archive": gaps, differing archive commands, archiver failures
- * and archive lag.  Reports nothing if archive_mode is off.
+ * Report the findings of the topic "archive": gaps, unreadable files, the age of the last backup,
+ * differing archive commands, archiver failures and archive lag.  Reports nothing if archive_mode
+ * is off.
  */
 void
 pgq_check_archive(PgqReportFinding report)
 {
 	PgqArchiveProgress archived;
+	PgqArchiveReadResult read = pgq_archive_get_read_result();
 	char		detail[QUORUM_REASON_SIZE];
 	XLogRecPtr	end = RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) : GetFlushRecPtr(NULL);
 	int64		behind;
 
 	if (!XLogArchivingActive())
 		return;
+
+	/* The checks for the HTTP port are too frequent to download WAL for each of them. */
+	if (MyBackendType == B_BACKEND)
+		pg_atomic_write_u32(&pgq_shared->archive_test_requested, 1);
 	pgq_archive_get_progress(&archived);
 	check_archive_gap(report, &archived);
-	check_backup_after_archive_change(report, &archived);
+	check_backup_age(report, &archived);
+	if (read.state >= PGQ_ARCHIVE_UNREADABLE)
+		report("error", "A restore would end before this file. The server log has the output of quorum.restore_command.",
+			   pgq_archive_advice[read.state].hint, "this member cannot read \"%s\" from the WAL archive", read.file);
 	if (RecoveryInProgress() && !pgq_shared->is_delayed && archived.command_hash != 0 &&
 		archived.command_hash != pgq_archive_command_hash())
 		report("warning", "After a leader change, WAL would go to another archive, and "
@@ -76,7 +84,15 @@ pgq_check_archive(PgqReportFinding report)
 		report("warning", psprintf("%s%s", detail, disk_full_forecast_text(false)),
 			   "Check pg_stat_archiver on the leader, and the time needed to archive one file.",
 			   "the WAL archive is behind");
-	else if (!check_stale_open_segment(report))
+	else if (check_stale_open_segment(report))
+		return;
+	else if (pgq_restore_command[0] == '\0')
+		report("ok", "quorum.restore_command is not set.", "Set it, so that the members read the archive back.",
+			   PGQ_ARCHIVE_NOT_VERIFIED_TEXT);
+	else if (read.state == PGQ_ARCHIVE_NOT_VERIFIED)
+		report("ok", read.file[0] != '\0' ? psprintf("\"%s\" could not be read, and will be tried again.", read.file) :
+			   "This member has not read it back yet.", NULL, PGQ_ARCHIVE_NOT_VERIFIED_TEXT);
+	else if (read.state == PGQ_ARCHIVE_VERIFIED)
 		report("ok", detail, NULL, "the WAL archive is up to date");
 }
 
@@ -142,20 +158,6 @@ check_archiver_failure(PgqReportFinding report)
 	return true;
 }
 
-/*
- * Return "hint", which advises taking a base backup, with a sentence added about backups of
- * standbys.  The leader does not notice such a backup, so the operator must also start and stop an
- * empty backup on the leader to clear the finding.
- */
-static const char *
-add_standby_backup_hint(const char *hint)
-{
-	return psprintf("%s If the backup was taken from a standby, clear this report with: pg_quorum "
-					"psql -D %s -c \"SELECT pg_backup_start('of a standby')\" -c \"SELECT "
-					"pg_backup_stop()\"",
-					hint, DataDir);
-}
-
 /* Report an error if a range of WAL was never archived and no member has it. */
 static void
 check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived)
@@ -168,30 +170,29 @@ check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived)
 			 LSN_FORMAT_ARGS(archived->hole_from), LSN_FORMAT_ARGS(archived->hole_to),
 			 timestamptz_to_str(archived->hole_since));
 	report("error", detail,
-		   add_standby_backup_hint("Start the member that was the leader at that time, or take a "
-								   "new base backup: older backups cannot be restored beyond that "
-								   "point."),
+		   "Start the member that was the leader at that time, or take a new base backup: older "
+		   "backups cannot be restored beyond that point.",
 		   "the WAL archive is incomplete");
 }
 
 /*
- * Warn if no base backup was taken since the archive command changed.  Only the leader reports
- * this, to avoid the same finding from every member.
+ * Warn if the cluster has seen no base backup within quorum.backup_max_age.  Only the leader
+ * reports this, to avoid the same finding from every member.
  */
 static void
-check_backup_after_archive_change(PgqReportFinding report, const PgqArchiveProgress *archived)
+check_backup_age(PgqReportFinding report, const PgqArchiveProgress *archived)
 {
-	char		detail[QUORUM_REASON_SIZE];
+	static const char hint[] = "Take a base backup, and check the job that should take them. "
+		"If you back up with snapshots, set quorum.backup_max_age = 0.";
+	int64		age = pgq_last_backup_age(archived->backup);
 
-	if (RecoveryInProgress() || archived->moved_lsn == InvalidXLogRecPtr ||
-		archived->lsn <= archived->moved_lsn)
+	if (RecoveryInProgress() || pgq_backup_max_age == 0)
 		return;
-	snprintf(detail, sizeof(detail), "WAL from %X/%X on has been archived with a different "
-									 "archive_command, since %s.",
-			 LSN_FORMAT_ARGS(archived->moved_lsn), timestamptz_to_str(archived->moved_since));
-	report("warning", detail,
-		   add_standby_backup_hint("Take a base backup: restoring an older one may need both archives."),
-		   "no base backup has been taken since the WAL archive was changed");
+	if (age < 0)
+		report("warning", "WAL alone cannot be restored.", hint, "the cluster knows of no base backup");
+	else if (age > pgq_backup_max_age)
+		report("warning", psprintf("It ended at %s.", timestamptz_to_str(archived->backup.ended_at)), hint,
+			   "the last base backup is older than quorum.backup_max_age");
 }
 
 /*

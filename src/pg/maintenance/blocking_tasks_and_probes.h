@@ -59,6 +59,8 @@ typedef enum PgqProbeScope
 
 extern void pgq_connection_probe_members_and_publish(PgqProbeScope scope);
 
+extern void pgq_connection_probe_log_in_to_others(const char *application_name);
+
 extern void pgq_connection_probe_request_from_others(void);
 
 extern void pgq_connection_probe_on_login(const char *application_name);

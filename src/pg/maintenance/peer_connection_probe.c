@@ -112,12 +112,11 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 }
 
 /*
- * Have the other members start a probe.  We log in to each with an application name that
- * pgq_connection_probe_on_login() knows.  The login must need no database, because the change to
- * be announced may have made that fail.  Runs in the maintenance worker.
+ * Send a short message to the other members, as the application name of a login.  The login must
+ * need no database, because the change to be announced may have made that fail.  May block.
  */
 void
-pgq_connection_probe_request_from_others(void)
+pgq_connection_probe_log_in_to_others(const char *application_name)
 {
 	static QuorumView view;
 
@@ -131,9 +130,16 @@ pgq_connection_probe_request_from_others(void)
 		if (view.members[i].is_self || !view.members[i].heard || member->pg_port == 0 ||
 			!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
 			continue;
-		pgq_conninfo_add(&source.conninfo, "application_name", NEW_RULES_APPLICATION);
+		pgq_conninfo_add(&source.conninfo, "application_name", application_name);
 		pgq_rejoin_peer_log_in(&source);
 	}
+}
+
+/* Have the other members start a probe.  Runs in the maintenance worker. */
+void
+pgq_connection_probe_request_from_others(void)
+{
+	pgq_connection_probe_log_in_to_others(NEW_RULES_APPLICATION);
 }
 
 /* Have the others probe if we have loaded a new pg_hba.conf or certificate after "since". */

@@ -30,6 +30,7 @@
 #include "stream/slots.h"
 #include "wal/wal_space_thresholds.h"
 #include "walarchive/walarchive.h"
+#include "worker/worker.h"
 
 #define MEGABYTES(bytes)	((unsigned int) ((bytes) / (1024 * 1024) + 1))	/* rounded up */
 
@@ -298,6 +299,17 @@ describe_archive_backlog(char *buffer)
 				 PGQ_ARCHIVE_TEXT " is behind: the disk will be full %s at the earliest", when);
 }
 
+/* Write a message if this member has failed to read the archive back for some time. */
+static void
+describe_unreadable_archive(char *buffer)
+{
+	PgqArchiveReadResult read = pgq_archive_get_read_result();
+
+	if (read.state >= PGQ_ARCHIVE_UNREADABLE)
+		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_ARCHIVE_READ_TEXT " %s: %s", read.file,
+				 pgq_archive_advice[read.state].remedy);
+}
+
 /* Write why this standby cannot stream from its leader. */
 static void
 describe_stream_failure(const QuorumView *view, char *buffer)
@@ -481,6 +493,8 @@ pgq_reason_for_node_status(const QuorumView *view, char *buffer)
 		pgq_bgworker_describe_shortage(buffer);
 
 	/* These reasons do not degrade the cluster, so they must not hide one that does. */
+	if (buffer[0] == '\0')
+		describe_unreadable_archive(buffer);
 	if (buffer[0] == '\0')
 		describe_address_mismatch(view, buffer);
 	if (buffer[0] == '\0')

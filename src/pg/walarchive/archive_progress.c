@@ -27,10 +27,12 @@
 #include "access/xlogrecovery.h"
 #include "miscadmin.h"
 #include "pgstat.h"
+#include "storage/latch.h"
 
 #include "base/files.h"
 #include "base/guc.h"
 #include "net/replace_file.h"
+#include "wal/controlfile.h"
 #include "wal/noop_record.h"
 #include "wal/old_segments.h"
 #include "wal/timeline.h"
@@ -39,7 +41,10 @@
 
 #define ARCHIVED_FILE	"pg_quorum/archived"
 #define ARCHIVED_FORMAT	"pg_quorum archive 1: %u %X/%X %u %u %X/%X %X/%X " INT64_FORMAT " %X/%X %u" \
-						" %X/%X " INT64_FORMAT " %u\n"
+						" " ARCHIVED_FORMAT_1_9 " %X/%X %X/%X %X/%X " INT64_FORMAT "\n"
+
+/* COMPAT 1.9: that release has three other fields here.  Reading stops if they are not zero. */
+#define ARCHIVED_FORMAT_1_9	"0/0 0 0"
 
 #define NUM_FIELDS_IN_1_2	12	/* number of fields in a file written by release 1.2 */
 
@@ -59,9 +64,28 @@ typedef struct ArchiveRecord
 } ArchiveRecord;
 
 /* Size of the record as written by release 1.2, the shortest that we accept. */
-#define RECORD_SIZE_MIN	offsetof(ArchiveRecord, archived.moved_lsn)
+#define RECORD_SIZE_MIN	offsetof(ArchiveRecord, archived.unused)
 
 static void write_progress_file(const PgqArchiveProgress *archived);
+
+/*
+ * After the clean shutdown of a leader, advance the progress to the oldest segment in pg_wal.  The
+ * archiver outlives the worker that reports its progress, and the shutdown checkpoint removes only
+ * archived segments.  The timelines differ if the server has run without archiving since.
+ */
+static void
+count_segments_archived_at_shutdown(PgqArchiveProgress *archived)
+{
+	XLogSegNo	oldest = pgq_wal_find_oldest_segment();
+	ControlFileData control;
+
+	if (oldest == PG_UINT64_MAX || oldest * wal_segment_size <= archived->lsn ||
+		!pgq_controlfile_read(DataDir, &control) || control.state != DB_SHUTDOWNED ||
+		control.checkPointCopy.ThisTimeLineID != archived->settled_tli)
+		return;
+	archived->lsn = oldest * wal_segment_size;
+	pgq_archive_save_progress_locally(archived);
+}
 
 /*
  * Load the archiving progress from its file into shared memory.  Called at boot, before any WAL is
@@ -72,7 +96,7 @@ pgq_archive_load_progress(void)
 {
 	PgqArchiveProgress archived = {0};
 	char		text[256];
-	uint32		lsn[10] = {0};
+	uint32		lsn[14] = {0};
 	ssize_t		length = pgq_file_read_if_exists(ARCHIVED_FILE, text, sizeof(text));
 
 	/*
@@ -82,17 +106,20 @@ pgq_archive_load_progress(void)
 	if (length <= 0 || text[length - 1] != '\n' ||
 		sscanf(text, ARCHIVED_FORMAT, &archived.tli, &lsn[0], &lsn[1], &archived.histories_tli,
 			   &archived.settled_tli, &lsn[2], &lsn[3], &lsn[4], &lsn[5], &archived.hole_since,
-			   &lsn[6], &lsn[7], &archived.command_hash, &lsn[8], &lsn[9], &archived.moved_since,
-			   &archived.prev_command_hash) < NUM_FIELDS_IN_1_2)
+			   &lsn[6], &lsn[7], &archived.command_hash, &lsn[8], &lsn[9], &lsn[10], &lsn[11],
+			   &lsn[12], &lsn[13], &archived.backup.ended_at) < NUM_FIELDS_IN_1_2)
 		return;
 	archived.lsn = ((uint64) lsn[0] << 32) | lsn[1];
 	archived.hole_from = ((uint64) lsn[2] << 32) | lsn[3];
 	archived.hole_to = ((uint64) lsn[4] << 32) | lsn[5];
 	archived.record_lsn = ((uint64) lsn[6] << 32) | lsn[7];
-	archived.moved_lsn = ((uint64) lsn[8] << 32) | lsn[9];
+	archived.unread_lsn = ((uint64) lsn[8] << 32) | lsn[9];
+	archived.read_lsn = ((uint64) lsn[10] << 32) | lsn[11];
+	archived.backup.lsn = ((uint64) lsn[12] << 32) | lsn[13];
 	SpinLockAcquire(&pgq_shared->archive_mutex);
 	pgq_shared->archive_progress = archived;
 	SpinLockRelease(&pgq_shared->archive_mutex);
+	count_segments_archived_at_shutdown(&archived);
 }
 
 /*
@@ -104,6 +131,30 @@ pgq_archive_get_progress(PgqArchiveProgress *archived)
 	SpinLockAcquire(&pgq_shared->archive_mutex);
 	*archived = pgq_shared->archive_progress;
 	SpinLockRelease(&pgq_shared->archive_mutex);
+}
+
+/*
+ * Return the result of this member's last test of the archive.
+ */
+PgqArchiveReadResult
+pgq_archive_get_read_result(void)
+{
+	PgqArchiveReadResult result;
+
+	SpinLockAcquire(&pgq_shared->archive_mutex);
+	result = pgq_shared->archive_read_result;
+	SpinLockRelease(&pgq_shared->archive_mutex);
+	return result;
+}
+
+/*
+ * Wake the archive worker, if this server has one.
+ */
+void
+pgq_archive_wake_worker(void)
+{
+	if (pgq_shared->archive_latch != NULL)
+		SetLatch(pgq_shared->archive_latch);
 }
 
 /*
@@ -205,7 +256,8 @@ has_space_to_retain_wal(const PgqArchiveProgress *archived)
 
 /*
  * Return the LSN from which this standby must retain WAL because it is possibly not archived yet,
- * or PG_UINT64_MAX if it need not retain any.
+ * or PG_UINT64_MAX if it need not retain any.  That includes WAL which the leader has yet to read
+ * back from the archive (rule B5).
  *
  * Nothing is retained in these cases:
  * - The leader does not report its archiving progress, because it does not archive.  We would never
@@ -230,7 +282,9 @@ pgq_archive_keep_lsn_for_unarchived_wal(void)
 		GetXLogReplayRecPtr(NULL) > archived.record_lsn + max_silence_bytes ||
 		!has_space_to_retain_wal(&archived))
 		return PG_UINT64_MAX;
-	return archived.lsn;
+	if (archived.unread_lsn == InvalidXLogRecPtr)
+		return archived.lsn;
+	return Min(archived.unread_lsn, archived.lsn);
 }
 
 /*
@@ -326,8 +380,9 @@ write_progress_file(const PgqArchiveProgress *archived)
 								  archived->settled_tli, LSN_FORMAT_ARGS(archived->hole_from),
 								  LSN_FORMAT_ARGS(archived->hole_to), archived->hole_since,
 								  LSN_FORMAT_ARGS(archived->record_lsn), archived->command_hash,
-								  LSN_FORMAT_ARGS(archived->moved_lsn), archived->moved_since,
-								  archived->prev_command_hash);
+								  LSN_FORMAT_ARGS(archived->unread_lsn),
+								  LSN_FORMAT_ARGS(archived->read_lsn),
+								  LSN_FORMAT_ARGS(archived->backup.lsn), archived->backup.ended_at);
 	char		temp[MAXPGPATH];
 
 	snprintf(temp, sizeof(temp), ARCHIVED_FILE ".%s.tmp", AmStartupProcess() ? "replay" : "watch");

@@ -81,6 +81,7 @@ pgq_archive_rebuild_status_files(void)
 		pgq_archive_save_progress_locally(&archived);
 	}
 	free(history.parts);
+	pgq_archive_wake_worker();
 
 	/*
 	 * Turn archiving off for the rest of the startup process.  It would otherwise mark the new

@@ -20,6 +20,10 @@ extern void pgq_archive_load_progress(void);
 
 extern void pgq_archive_get_progress(PgqArchiveProgress *archived);
 
+extern PgqArchiveReadResult pgq_archive_get_read_result(void);
+
+extern void pgq_archive_wake_worker(void);
+
 extern void pgq_archive_save_progress_locally(const PgqArchiveProgress *archived);
 
 extern void pgq_archive_set_history_progress(TimeLineID histories);

@@ -3,8 +3,8 @@
  *	  Background worker that tracks the archiver's progress and reports it to the cluster.
  *
  * Progress is reported in a WAL record.  Writing WAL can block on the disk, which the quorum worker
- * must never do, so this is a separate process.  It runs wherever the archiver does: on the
- * primary, and with archive_mode = always also on standbys.
+ * must never do, so this is a separate process.  It runs on every member that has archive_mode on,
+ * because it also reads the archive back (archive_read_back.c).
  *
  * The worker also queues timeline history files for archiving, once their term is settled.  A term
  * is settled when its leader has opened the gate.  Every later leader then has that timeline in its
@@ -23,6 +23,7 @@
 
 #include "base/background_worker.h"
 #include "base/files.h"
+#include "base/guc.h"
 #include "commit/commit_gate_and_lease.h"
 #include "stream/segment_fetch.h"
 #include "wal/walfiles.h"
@@ -44,7 +45,6 @@
 #include "storage/ipc.h"
 #include "storage/latch.h"
 #include "utils/guc.h"
-#include "utils/timestamp.h"
 
 #include "worker.h"
 #include "base/compat.h"
@@ -71,15 +71,6 @@
 #define FETCH_FAST_INTERVAL_US	INT64CONST(3000000)
 #define FETCH_SLOW_INTERVAL_US	INT64CONST(60000000)
 
-/*
- * How often to check for a new base backup while the archive has a gap or has been changed.  We
- * detect a backup by its backup history file.  The interval is short because the next base backup,
- * such as a clone for a member, removes that file.
- */
-#define BACKUP_CHECK_INTERVAL_US	INT64CONST(1000000)
-#define MEMBER_BACKUP_LABEL			"\nLABEL: pg_quorum "	/* marks a clone, which does not count
-															 * as a backup */
-
 /* State for the timeline that is being watched. */
 static struct
 {
@@ -102,6 +93,8 @@ static struct
 	uint64		hole_end_fetch_at;
 }			watch;
 
+static int	status_dir_fd = -1;	/* see open_status_dir_inotify() */
+
 static int	open_status_dir_inotify(void);
 static void drain_inotify_events(int inotify_fd);
 static TimeLineID get_settled_timeline(void);
@@ -112,7 +105,7 @@ static void mark_timeline_end_segments_done(void);
 static void queue_partial_segment(void);
 static bool repair_archive_hole(void);
 static bool handle_archive_command_change(void);
-static bool clear_gaps_after_backup(void);
+static bool record_new_backup(void);
 static bool advance_archived_lsn(void);
 static bool archive_history_files(void);
 static bool queue_history_file(TimeLineID tli);
@@ -126,56 +119,96 @@ void
 pgq_archive_watch_register_bgworker(void)
 {
 	PgqBgworkerSpec spec = {"pg_quorum archive", "pgq_archive_watch_main",
-		XLogArchivingAlways() ? BgWorkerStart_ConsistentState : BgWorkerStart_RecoveryFinished,
-	false, 0};
+	BgWorkerStart_ConsistentState, false, 0};
 
 	if (XLogArchivingActive())
 		pgq_bgworker_register(&spec);
 }
 
 /*
- * Main function of the archive watch worker.  On the leader, it writes a progress record whenever
- * the state of the archive changes, and after each checkpoint.  On a standby, it only handles
- * history files.
+ * On the leader, write a progress record if the state of the archive has changed, and after each
+ * checkpoint.  With archive_mode = always, handle a standby's history files.  Returns true if this
+ * is a leader whose progress is being watched.
+ */
+static bool
+update_progress(void)
+{
+	TimeLineID	tli = get_settled_timeline();
+	bool		is_leader = !RecoveryInProgress();
+	bool		changed;
+	PgqArchiveProgress reported;
+
+	if (tli == 0 || (tli != watch.tli && !start_watching_timeline(tli)))
+		return false;
+	pgq_archive_get_progress(&reported);
+	changed = is_leader && repair_archive_hole();
+	changed = (is_leader && handle_archive_command_change()) || changed;
+	changed = (is_leader && record_new_backup()) || changed;
+	changed = (is_leader && advance_archived_lsn()) || changed;
+	changed = archive_history_files() || changed;
+	if (is_leader && (changed || watch.reported_redo != GetRedoRecPtr() ||
+					  watch.archived.unread_lsn != reported.unread_lsn))
+	{
+		watch.reported_redo = GetRedoRecPtr();
+		pgq_archive_wal_log_progress(&watch.archived);
+	}
+	else if (changed)
+		pgq_archive_set_history_progress(watch.archived.histories_tli);
+	return is_leader;
+}
+
+/* Sleep until a status file changes, for at most "ms" milliseconds, and process signals. */
+static void
+sleep_until_status_changes(int ms)
+{
+	(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH |
+							 (status_dir_fd >= 0 ? WL_SOCKET_READABLE : 0), status_dir_fd, ms,
+							 PG_WAIT_EXTENSION);
+	ResetLatch(MyLatch);
+	CHECK_FOR_INTERRUPTS();
+	pgq_reload_config_if_pending();
+	drain_inotify_events(status_dir_fd);
+}
+
+/*
+ * Keep reporting the progress while the worker waits for something else, and sleep for at most "ms"
+ * milliseconds.
+ */
+void
+pgq_archive_watch_run_and_sleep(int ms)
+{
+	(void) update_progress();
+	sleep_until_status_changes(ms);
+}
+
+/*
+ * Main function of the archive watch worker.
  */
 void
 pgq_archive_watch_main(Datum arg)
 {
-	int			inotify_fd = open_status_dir_inotify();
-
+	status_dir_fd = open_status_dir_inotify();
+	pgq_shared->archive_latch = MyLatch;
 	pgq_bgworker_handle_signals(SignalHandlerForShutdownRequest);
 
 	while (!ShutdownRequestPending)
 	{
-		TimeLineID	tli = get_settled_timeline();
+		bool		awaits_gate = false;
 
-		if (tli != 0 && (tli == watch.tli || start_watching_timeline(tli)))
+		if (update_progress())
+			pgq_archive_read_back_if_due(&watch.archived, true);
+		else if (RecoveryInProgress() && pg_atomic_read_u64(&pgq_shared->elected_term) == 0)
 		{
-			bool		is_leader = !RecoveryInProgress();
-			bool		changed = is_leader && repair_archive_hole();
+			PgqArchiveProgress archived;
 
-			changed = (is_leader && handle_archive_command_change()) || changed;
-			changed = (is_leader && clear_gaps_after_backup()) || changed;
-			changed = (is_leader && advance_archived_lsn()) || changed;
-			changed = archive_history_files() || changed;
-			if (is_leader && (changed || watch.reported_redo != GetRedoRecPtr()))
-			{
-				watch.reported_redo = GetRedoRecPtr();
-				pgq_archive_wal_log_progress(&watch.archived);
-			}
-			else if (changed)
-				pgq_archive_set_history_progress(watch.archived.histories_tli);
+			pgq_last_backup_announce();
+			pgq_archive_get_progress(&archived);
+			pgq_archive_read_back_if_due(&archived, false);
 		}
-
-		(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH |
-								 (inotify_fd >= 0 ? WL_SOCKET_READABLE : 0), inotify_fd,
-								 tli == 0 && pgq_is_member() ? GATE_POLL_MS :
-								 inotify_fd >= 0 ? INOTIFY_POLL_MS : FALLBACK_POLL_MS,
-								 PG_WAIT_EXTENSION);
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-		pgq_reload_config_if_pending();
-		drain_inotify_events(inotify_fd);
+		else
+			awaits_gate = pgq_is_member();
+		pgq_archive_watch_run_and_sleep(awaits_gate ? GATE_POLL_MS :
+										status_dir_fd >= 0 ? INOTIFY_POLL_MS : FALLBACK_POLL_MS);
 	}
 	proc_exit(0);
 }
@@ -210,7 +243,7 @@ drain_inotify_events(int inotify_fd)
 /*
  * Return the newest timeline whose leader is known to have accepted commits, or 0 if there is none.
  * Such a timeline is "settled": every later leader has it in its history.  A primary returns 0
- * while it does not accept commits itself.
+ * while it does not accept commits itself, and a standby unless it runs an archiver.
  */
 static TimeLineID
 get_settled_timeline(void)
@@ -222,7 +255,7 @@ get_settled_timeline(void)
 	if (!RecoveryInProgress())
 		return pgq_gate_is_open() ? GetWALInsertionTimeLine() : 0;
 	pgq_archive_get_progress(&archived);
-	return archived.settled_tli;
+	return XLogArchivingAlways() ? archived.settled_tli : 0;
 }
 
 /*
@@ -241,6 +274,8 @@ start_watching_timeline(TimeLineID tli)
 	archived->lsn = pgq_archive_get_archived_up_to_lsn(archived, &watch.history);
 	if (archived->lsn == InvalidXLogRecPtr && !RecoveryInProgress())
 		archived->lsn = oldest_unarchived_lsn();
+	archived->unread_lsn = Min(archived->unread_lsn, archived->lsn);
+	archived->read_lsn = Min(archived->read_lsn, archived->lsn);
 
 	/*
 	 * If no archiving progress was ever recorded, this primary has bootstrapped the cluster.
@@ -344,47 +379,38 @@ is_in_hole(XLogRecPtr lsn)
 	return watch.archived.hole_from <= lsn && lsn < watch.archived.hole_to;
 }
 
-/* Return true if the status file refers to the backup history file of a member's clone. */
+/*
+ * Queue a segment for archiving, and first fetch it from another member if it is not in pg_wal.
+ * Returns false if no member has it.
+ */
 static bool
-is_member_clone_backup(const char *status_file)
+queue_segment(const char *name)
 {
-	char		path[MAXPGPATH];
-	char		text[BLCKSZ];
+	if (!wal_file_exists(name) && !pgq_fetch_wal_segment_from_any_member(name, "the archive"))
+		return false;
+	pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_READY);
+	return true;
+}
 
-	snprintf(path, sizeof(path), XLOGDIR "/%.*s", (int) (strrchr(status_file, '.') - status_file),
-			 status_file);
-	return pgq_file_read(path, text, sizeof(text)) > 0 && strstr(text, MEMBER_BACKUP_LABEL) != NULL;
+/* Have the history files from timeline tli on archived again.  The archive may have some. */
+static void
+resend_history_files(TimeLineID tli)
+{
+	watch.archived.histories_tli = tli - 1;
+	watch.pending_history_tli = 0;
+	watch.resending = true;
 }
 
 /*
- * Return true if a base backup has started at or after the LSN.  Such a backup needs no earlier
- * WAL.
- *
- * We look for backup history files, which PostgreSQL writes only for backups of the primary; most
- * tools make those.  A backup of a standby leaves no trace, so check_archive_and_unused_slots.c
- * tells the user what to run after one.
+ * Archive a segment or history file of timeline tli again.  Returns false if no member has it.
  */
-static bool
-was_backed_up_since(XLogRecPtr lsn)
+bool
+pgq_archive_watch_resend(const char *name, TimeLineID tli)
 {
-	DIR		   *dir = AllocateDir(STATUS_DIR);
-	struct dirent *entry;
-	bool		found = false;
-
-	while (!found && (entry = ReadDir(dir, STATUS_DIR)) != NULL)
-	{
-		char		name[MAXFNAMELEN];
-		TimeLineID	tli;
-		XLogSegNo	segno;
-
-		strlcpy(name, entry->d_name, XLOG_FNAME_LEN + 1);
-		if (!IsXLogFileName(name) || strstr(entry->d_name, ".backup.") == NULL)
-			continue;
-		XLogFromFileName(name, &tli, &segno, wal_segment_size);
-		found = segno * wal_segment_size >= lsn && !is_member_clone_backup(entry->d_name);
-	}
-	FreeDir(dir);
-	return found;
+	if (!IsTLHistoryFileName(name))
+		return queue_segment(name);
+	resend_history_files(tli);
+	return true;
 }
 
 /*
@@ -408,8 +434,8 @@ repair_hole_segment(XLogRecPtr begin, uint64 *fetch_failed_at)
 		(now < watch.repair_progress_at + HOLE_RETENTION_US ? FETCH_FAST_INTERVAL_US :
 		 FETCH_SLOW_INTERVAL_US))
 	{
-		if (wal_file_exists(name) || pgq_fetch_wal_segment_from_any_member(name, "the archive"))
-			pgq_archive_set_file_status(name, mark = PGQ_ARCHIVE_STATUS_READY);
+		if (queue_segment(name))
+			mark = PGQ_ARCHIVE_STATUS_READY;
 		else
 			*fetch_failed_at = now;
 	}
@@ -476,34 +502,12 @@ pgq_archive_command_hash(void)
 }
 
 /*
- * Record that WAL now goes to a different archive, so that restoring an older backup needs both
- * archives.  If the setting reverts to the previous archive before the new one has received a
- * segment, forget the change instead.
- */
-static void
-record_archive_move(uint32 archive)
-{
-	PgqArchiveProgress *archived = &watch.archived;
-	bool		unused;
-
-	(void) advance_archived_lsn();	/* count what the previous command has archived */
-	unused = archived->moved_lsn != InvalidXLogRecPtr && archived->lsn <= archived->moved_lsn;
-	if (unused && archive == archived->prev_command_hash)
-		archived->moved_lsn = InvalidXLogRecPtr;
-	else if (!unused)
-	{
-		archived->moved_lsn = archived->lsn;
-		archived->moved_since = GetCurrentTimestamp();
-		archived->prev_command_hash = archived->command_hash;
-	}
-}
-
-/*
  * Detect a change of the archive command, which may mean a different archive.  Returns true if the
  * stored hash has changed.
  *
  * After a change, archive the current timeline's history file again.  A recovery to an explicit
- * target timeline needs that file, and it was archived only when the timeline started.
+ * target timeline needs that file, and it was archived only when the timeline started.  The last
+ * backup no longer counts, unless we can read back whether its WAL is in the new archive.
  */
 static bool
 handle_archive_command_change(void)
@@ -513,39 +517,28 @@ handle_archive_command_change(void)
 
 	if (archive == 0 || archive == watch.archived.command_hash)
 		return false;
-	if (had_archive)
-		record_archive_move(archive);
+	if (had_archive && pgq_restore_command[0] == '\0')
+		watch.archived.backup = (PgqBaseBackup) {0};
 	watch.archived.command_hash = archive;
-	if (!had_archive || watch.archived.histories_tli < watch.tli)
-		return true;
-	watch.archived.histories_tli = watch.tli - 1;
-	watch.pending_history_tli = 0;
-	watch.resending = true;
+	if (had_archive && watch.archived.histories_tli >= watch.tli)
+		resend_history_files(watch.tli);
 	return true;
 }
 
 /*
- * Forget a gap in the archive, or a change of the archive's location, once a later base backup
- * exists, which does not need the earlier WAL.  Returns true if either was cleared.
+ * Record a new base backup, and forget a gap in the archive that precedes it.  Returns true if
+ * there was one.
  */
 static bool
-clear_gaps_after_backup(void)
+record_new_backup(void)
 {
-	static uint64 checked_at = 0;
 	PgqArchiveProgress *archived = &watch.archived;
-	bool		incomplete = archived->hole_from < archived->hole_to;
-	bool		moved = archived->moved_lsn != InvalidXLogRecPtr;
 
-	if ((!incomplete && !moved) || pgq_now_mono() < checked_at + BACKUP_CHECK_INTERVAL_US)
+	if (!pgq_last_backup_update(&archived->backup))
 		return false;
-	checked_at = pgq_now_mono();
-	incomplete = incomplete && was_backed_up_since(archived->hole_to);
-	moved = moved && was_backed_up_since(archived->moved_lsn);
-	if (incomplete)
+	if (archived->backup.lsn >= archived->hole_to)
 		archived->hole_from = archived->hole_to;
-	if (moved)
-		archived->moved_lsn = InvalidXLogRecPtr;
-	return incomplete || moved;
+	return true;
 }
 
 /*
