@@ -218,9 +218,11 @@ step_backup()
 	! grep -q $S3_SECRET "$work/play" || fail "the key of the object store is in the output"
 	follow alpha 'restart --pending'
 	sql "$(leader)" 'CREATE EXTENSION hypopg'
+	wait_until 60 'the first backup' follow "$(leader)" 'pg_quorum-backup@full'
 	wait_until 120 'a scheduled backup' has_backup incr
 	for host in $servers; do on "$host" systemctl stop pg_quorum-backup@incr.timer pg_quorum-backup@incr.service; done
-	wait_until 60 'a backup by hand' follow "$(leader)" 'pg_quorum-backup@full'
+	wait_until 60 'a backup by hand' on "$(leader)" systemctl start pg_quorum-backup@full
+	sql "$(leader)" 'SHOW quorum.restore_command' | grep archive-get
 
 	# Choose a recovery target before the second row, for the step "all_lost".  Wait for the next second
 	# first, because pgBackRest compares the target with the end of the backup in whole seconds.

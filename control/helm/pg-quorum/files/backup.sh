@@ -7,8 +7,8 @@
 # because the snapshot of a statement that waited for it would hold back vacuum.
 file=/tmp/$HOSTNAME
 
-# stanza-create fails while WAL is being archived asynchronously, even if the stanza exists.  Without a stanza, the backup fails.
-backup="pgbackrest stanza-create; pgbackrest backup --type=$1 --log-level-console=info && touch $file.ok"
+# The backup must fail in a pod that does not see the repository, so the job never creates one.
+backup="pgbackrest backup --type=$1 --log-level-console=info && touch $file.ok"
 
 # Without keepalives, the job would outlast a lost host by hours, and Kubernetes would skip the next backups meanwhile.
 timeouts='connect_timeout=5 keepalives_idle=10 keepalives_interval=5 keepalives_count=4 tcp_user_timeout=30000'

@@ -24,6 +24,7 @@
 {{- end }}
 {{- if and $backup.existingSecret (not $backup.restoreOnly) }}
 {{- $settings = merge $settings (dict "archive_mode" "on" "archive_command" "pgbackrest archive-push %p" "archive_timeout" "5min") }}
+{{- $_ := set $settings "quorum.restore_command" "pgbackrest archive-get %f %p" }}
 {{- end }}
 {{- range $setting, $value := .Values.settings }}
 {{- $_ := set $settings $setting $value }}

@@ -29,8 +29,7 @@
       ExecCondition=sh -c 'case $$({{ pg_quorum_paths.bindir }}/psql -p {{ pg_quorum_port }} -XAtc \
         "SELECT CASE WHEN quorum.is_leader() THEN true WHEN leader_id <> node_id THEN false END FROM quorum.status") \
         in t) exit 0 ;; f) exit 1 ;; *) exit 255 ;; esac'
-      # This fails while WAL is being archived asynchronously.  Without a stanza, the backup fails.
-      ExecStart=-pgbackrest --stanza=main stanza-create
+      # The backup must fail on a host that does not see the repository, so the job never creates one.
       ExecStart=pgbackrest --stanza=main backup --type=%i
     dest: /etc/systemd/system/pg_quorum-backup@.service
     mode: "0644"

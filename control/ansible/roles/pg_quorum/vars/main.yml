@@ -57,6 +57,7 @@ pg_quorum_archive_arguments:
   - --set=archive_mode=on
   - --set=archive_command=pgbackrest --stanza=main archive-push %p
   - --set=archive_timeout=5min
+  - --set=quorum.restore_command=pgbackrest --stanza=main archive-get %f %p
 
 pg_quorum_arguments:
   - --pgdata={{ pg_quorum_directory }}
