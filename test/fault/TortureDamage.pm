@@ -123,6 +123,7 @@ sub force_damaged
 
 # The leader changes pages that its clients use, and writes them.  No standby receives that WAL, so its loss takes no
 # acknowledged commit with it.  The old control file makes it a crash just before the end of the checkpoint.
+# The large message keeps the pages' LSNs after the next checkpoints, so that new records carry no page image.
 sub write_pages_ahead
 {
 	my ($self, $course, $leader) = @_;
@@ -137,6 +138,8 @@ sub write_pages_ahead
 		$leader, q{BEGIN;
 		SELECT lsn, file_name, file_offset
 		FROM pg_logical_emit_message(false, 'torture', repeat('x', 40000)) lsn, pg_walfile_name_offset(lsn - 10000);
+		DO $$BEGIN PERFORM pg_logical_emit_message(false, 'torture', repeat('x', 4000000)); END$$;
+		INSERT INTO drill SELECT generate_series(-20, -1);
 		INSERT INTO ledger SELECT id FROM ledger ORDER BY ctid DESC LIMIT 50;
 		ROLLBACK; CHECKPOINT});
 	my ($lsn, @place) = $text =~ m{^(\w+/\w+)\|(\w{24})\|(\d+)$}m;
