@@ -124,6 +124,9 @@ $cluster->start($leader);
 
 stop_and_resume_after('received immediate shutdown request');
 ok(!has_returned(), '... and ends the worker if they do not');
-unlike($cluster->log_since($leader, $offset), qr/abnormal database system shutdown/, '... without a failure of the server');
+unlike(
+	$cluster->log_since($leader, $offset),
+	qr/abnormal database system shutdown/,
+	'... without a failure of the server');
 
 done_testing();

@@ -83,10 +83,12 @@ walk_leftovers(const Up *up, const char *prefix, const char *ignored, bool erase
 		const char *name = psprintf("%s%s", prefix, entry->d_name);
 		mode_t		type;
 
-		if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 || strcmp(name, ignored) == 0)
+		if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
+			strcmp(name, ignored) == 0)
 			continue;
 		type = leftover_type(up, name);
-		if (type == 0 || (type == S_IFDIR && !walk_leftovers(up, psprintf("%s/", name), ignored, erase)))
+		if (type == 0 ||
+			(type == S_IFDIR && !walk_leftovers(up, psprintf("%s/", name), ignored, erase)))
 			return false;
 		if (erase && remove(up_path(up, name)) != 0)
 			return refuse("could not remove \"%s\": %m", NULL, up_path(up, name));

@@ -10,7 +10,7 @@
  *
  * Rules:
  *	R22			nothing may throw: an unknown outcome cuts the connection before a byte of the
- *				acknowledgement leaves; and the commit does not return, as other code would act on it
+ *				acknowledgement leaves; nor does the commit return to code that would act on it
  *	R23, V9		cancel and terminate wait until the transaction is over
  *	L6			who gives up all the same has ended the lease first, for good
  *	(commit_gate_and_lease.c)
@@ -178,7 +178,7 @@ typedef struct CommitWait
 	uint64		fence_term;		/* in force before the commit record */
 	bool		shielded;		/* cancel and terminate are held back, the watch runs */
 	bool		client_gone;	/* its connection was cut */
-	bool		prepared;		/* PostgreSQL's wait must not end early; see die_with_postmaster() */
+	bool		prepared;		/* two-phase: PostgreSQL's wait must not end early */
 	uint64		shutdown_seen;	/* boot clock when the exit of the quorum worker was seen */
 } CommitWait;
 

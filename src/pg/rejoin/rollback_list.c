@@ -167,7 +167,8 @@ read_records(Scan *scan, XLogRecPtr lsn)
 static HTAB *
 create_table(Size key_size, Size entry_size)
 {
-	HASHCTL		control = {.keysize = key_size, .entrysize = entry_size, .hcxt = CurrentMemoryContext};
+	HASHCTL		control = {.keysize = key_size, .entrysize = entry_size,
+	.hcxt = CurrentMemoryContext};
 
 	return hash_create("pg_quorum rollback", 256, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
@@ -187,7 +188,8 @@ pgq_rollback_scan(const PgqRollback *rollback, PgqDiscardedCallback report, void
 	scan.counts = create_table(offsetof(PgqRowCounts, inserted), sizeof(PgqRowCounts));
 	PG_TRY();
 	{
-		pgq_wal_reader_open_saved(&scan.wal, psprintf(PGQ_ROLLBACK_DIR "/%s", rollback->id), rollback->end);
+		pgq_wal_reader_open_saved(&scan.wal, psprintf(PGQ_ROLLBACK_DIR "/%s", rollback->id),
+								  rollback->end);
 		read_records(&scan, rollback->fork.lsn);
 	}
 	PG_FINALLY();
