@@ -30,13 +30,13 @@ serving(Sim *sim)
 
 /*
  * Return true if the node cannot vote because it lost WAL, but is streaming that WAL and will soon
- * vote again (S8).
+ * vote again (S8).  On a slow disk, its first flush may still be in progress.
  */
 static bool
 is_about_to_vote(const Sim *sim, const SimNode *node)
 {
 	return node->core.hard.recovering && !quorum_walpos_known(node->core.hard.votes_by) &&
-		sim_stream_counts(sim, node);
+		(sim_stream_counts(sim, node) || node->stream.flushing);
 }
 
 /*
