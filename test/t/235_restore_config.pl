@@ -4,7 +4,9 @@
 use QuorumTest;
 use QuorumAdvice;
 use QuorumByCommand qw(:DEFAULT command command_output command_or_bail);
-use QuorumStrict admit => ['local replication all peer'], without => ['final_reject'];    # it hides cluster-wide rules
+use QuorumStrict
+  admit => [ 'local replication all peer', 'host postgres client 127.0.0.1/32 trust' ],
+  without => ['final_reject'];    # it hides cluster-wide rules
 
 my $base = PostgreSQL::Test::Utils::tempdir();
 my ($archive, $backup, $ran) = map { "$base/$_" } qw(archive backup ran);
@@ -59,7 +61,7 @@ command_or_bail('init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32',
 	'--set=archive_mode=on', '--set=archive_command=' . archiving_to($archive));
 append_to_file(directory(1) . '/postgresql.conf', "$_ = 'echo $_ >>$ran'\n")
   for qw(archive_cleanup_command recovery_end_command);
-ask(1, "CREATE ROLE $_ LOGIN") for qw(removed added late);
+ask(1, "CREATE ROLE $_ LOGIN") for qw(client removed added late);
 change(
 	q{settings_set('work_mem', '8MB')},
 	q{settings_set('temp_buffers', '9MB')},
@@ -100,8 +102,9 @@ kill_node(1);
 copy_backup(2);
 ($rc, $out) = command_output('restore', place(2), @restore, "--until=$target", '-d', 'template1');
 like($out, qr/-d must name database "postgres"/, 'a restore is interrupted after the promotion');
-like(login_error(2, 'removed'), qr/the cluster is being restored/, 'the rules of the backup admit no client');
+like(login_error(2, 'client'), qr/the cluster is being restored/, 'the rules of the backup admit no client');
 command_or_bail('restore', place(2), @restore, "--until=$target");
+is(login_error(2, 'client'), '', '... until the restore is complete');
 is(admitted(2), 'added', 'the restored cluster has the access rules of the target');
 is( values_of(2, qw(work_mem temp_buffers max_locks_per_transaction archive_mode)),
 	'32MB 8MB 50 off',
