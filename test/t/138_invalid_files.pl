@@ -58,8 +58,8 @@ for my $case (
 	[
 		'a line of pg_hba.conf that cannot be used',
 		'pg_hba.conf',
-		"host all all 10.0.0.0/24 scram\n",
-		qr/line \d+ of pg_hba\.conf/
+		"host all all 10.0.0.0/24 ldap ldapbindpasswd=two words\n",
+		qr/line \d+ of pg_hba\.conf is invalid/
 	],
 	[
 		'a value', 'postgresql.conf',

@@ -217,8 +217,15 @@ test_trial_start(char *problem)
 {
 	char		line[QUORUM_REASON_SIZE];
 	PgqProgramOutcome outcome = pgq_preflight_run_trial_start(line);
+	char	   *value;
 
-	return outcome == PGQ_PROGRAM_SUCCEEDED || describe_failure("postgres", outcome, line, problem);
+	if (outcome == PGQ_PROGRAM_SUCCEEDED)
+		return true;
+
+	/* The message may end with the value of a setting, which must not reach the HTTP port. */
+	if ((value = strstr(line, "\": \"")) != NULL)
+		value[1] = '\0';
+	return describe_failure("postgres", outcome, line, problem);
 }
 
 /* ---- all tests ---- */

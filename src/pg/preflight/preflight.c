@@ -172,7 +172,13 @@ check_next_hba_file(const ConfigVariable *settings, char *problem)
 	const char *unless_set = pgq_find_setting("hba_file")->sourcefile == NULL ? HbaFileName : "";
 	const char *path = pgq_config_get_next_start_string(settings, "hba_file", unless_set);
 
-	return !is_absolute_path(path) || pgq_preflight_check_hba(path, problem);
+	if (!is_absolute_path(path) || pgq_preflight_check_hba(path, problem))
+		return true;
+
+	/* PostgreSQL has logged its reason, which may quote a password.  Ours reaches the HTTP port. */
+	if (problem != NULL && strchr(problem, ':') != NULL)
+		return pgq_because(problem, "%s is invalid", pnstrdup(problem, strcspn(problem, ":")));
+	return false;
 }
 
 /*
