@@ -9,12 +9,22 @@ WHERE p.pronamespace = 'quorum'::regnamespace AND l.lanname <> 'c' AND p.prosqlb
 	AND NOT coalesce('search_path=pg_catalog, pg_temp' = ANY (p.proconfig), false);
 
 -- What a rewind leaves, so that quorum.rollbacks has a row.
-COPY (VALUES ('fork 1 0/2000000'), ('end 1 0/3000000'), ('commits 1'), ('relation 1664/0/1262')) TO PROGRAM
-	'umask 077 && mkdir -p pg_quorum/pgsql_tmp.rollback/FADED && cat >pg_quorum/pgsql_tmp.rollback/FADED/about';
-COPY (VALUES (7, '0/2000028', 'COMMIT 2026-01-01 00:00:00.000000 UTC', '1664/0/1262:1/0/0')) TO PROGRAM
-	'umask 077 && cat >pg_quorum/pgsql_tmp.rollback/FADED/list';
+CREATE TABLE faded (n int);
+DO $$
+DECLARE
+	fork pg_lsn := pg_current_wal_insert_lsn();
+	last pg_lsn;
+	timeline int := ('x' || left(pg_walfile_name(fork), 8))::bit(32)::int;
+BEGIN
+	INSERT INTO faded VALUES (1);
+	COMMIT;
+	last := pg_switch_wal();
+	EXECUTE format('COPY (VALUES (''fork %1$s %2$s''), (''end %1$s %3$s''), (''commits 1''), (''relation 1664/0/1262'')) TO PROGRAM %4$L',
+		timeline, fork, last, format('umask 077 && d=pg_quorum/pgsql_tmp.rollback/FADED && mkdir -p $d && cat >$d/about && '
+			'cp pg_wal/%s $d && cp pg_wal/%s $d', pg_walfile_name(fork), pg_walfile_name(last)));
+END $$;
 SELECT id, relations FROM quorum.rollbacks WHERE id = 'FADED';
-SELECT xid, outcome, relation, inserted FROM quorum.rollback_transactions('FADED');
+SELECT outcome, relation, inserted FROM quorum.rollback_transactions('FADED') WHERE relation = 'faded';
 
 -- Schema public gets a namesake of every function, operator, type and relation of PostgreSQL.  To call one is an error.
 BEGIN;
@@ -76,3 +86,4 @@ BEGIN
 END $$;
 ROLLBACK;
 COPY (SELECT) TO PROGRAM 'cat >/dev/null && cd pg_quorum/pgsql_tmp.rollback && rm -r FADED';
+DROP TABLE faded;
