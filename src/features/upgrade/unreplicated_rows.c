@@ -112,7 +112,7 @@ pgq_insert_rows(PG_FUNCTION_ARGS)
 	{
 		Datum		row = InputFunctionCall(&input, TextDatumGetCString(line),
 											table->rd_rel->reltype, -1);
-		HeapTupleData tuple = {.t_data = DatumGetHeapTupleHeader(row)};
+		HeapTupleData tuple = {.t_data = (HeapTupleHeader) DatumGetPointer(row)};
 
 		CHECK_FOR_INTERRUPTS();
 		tuple.t_len = HeapTupleHeaderGetDatumLength(tuple.t_data);
