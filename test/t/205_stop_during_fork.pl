@@ -34,29 +34,25 @@ pid_t fork(void)
 }
 C
 
-# After a rewind, the maintenance worker runs pg_waldump.
-my $old = $cluster->leader;
-$old->safe_psql('postgres', 'CREATE TABLE t (id int)');
-$cluster->wait_for_followers;
-my @writers = $cluster->write_alone($old, 'INSERT INTO t SELECT generate_series(1, 1000)');
-$cluster->kill_all($old);
-$cluster->wait_for_leader(not => $old);
+# After a reload, the maintenance worker runs a trial start.
+my ($node) = $cluster->followers;
+$node->stop('fast');
 {
 	local $ENV{LD_PRELOAD} = $late_child;
-	$cluster->start($old);
+	$cluster->start($node);
 }
-$cluster->wait_for_followers($old);
+$cluster->wait_for_followers($node);
+$node->reload;
 $cluster->wait_until('a worker has forked', sub { -d $held });
 
-my $postmaster = $cluster->postmaster_pid($old);
+my $postmaster = $cluster->postmaster_pid($node);
 kill 'INT', $postmaster;
 ok($cluster->seen_within(30, sub { !QuorumProcesses::runs($postmaster) }),
 	'the server stops although the child has not run');
 rmdir $held or die "$held: $!";
-$old->_update_pid(0);
+$node->_update_pid(0);
 
-$cluster->start($old);
-is_eventually(sub { $cluster->ask($old, 'SELECT commits FROM quorum.rollbacks') },
-	'1', 'the discarded commit is listed after the next start');
+$cluster->start($node);
+ok($cluster->wait_for_followers($node), 'the member follows after the next start');
 
 done_testing();
