@@ -225,7 +225,7 @@ track_replay_stall(const QuorumFacts *facts)
  * while.  We measure that up to the last heartbeat, because a failed leader tells us nothing.
  */
 static bool
-commits_wait_for_this_standby(const QuorumFacts *facts, uint64 now)
+commits_wait_for_this_standby(const QuorumFacts *facts, uint64 now, uint64 leader_heard_at)
 {
 	static uint64 waiting_since;
 	static QuorumLsn quorum_lsn;
@@ -239,8 +239,8 @@ commits_wait_for_this_standby(const QuorumFacts *facts, uint64 now)
 	if (!waiting || view->quorum_lsn != quorum_lsn || waiting_since == 0)
 		waiting_since = waiting ? now : 0;
 	quorum_lsn = view->quorum_lsn;
-	return waiting && now - waiting_since >=
-		leader->heard_ago_us + Min(FOLLOWER_GRACE_US, (uint64) pgq_lease_duration * 1000 / 2);
+	return waiting && leader_heard_at >=
+		waiting_since + Min(FOLLOWER_GRACE_US, (uint64) pgq_lease_duration * 1000 / 2);
 }
 
 /*
@@ -248,10 +248,12 @@ commits_wait_for_this_standby(const QuorumFacts *facts, uint64 now)
  * stalls.  Called in the quorum worker; "facts" is the freshly collected state of the local server.
  *
  * "leads_next" means that this member has won the election, is the target of a switchover, or could
- * be elected after its replay at startup.
+ * be elected after its replay at startup.  "leader_heard_at" is the monotonic time of the leader's
+ * last message.  The age in the view would not do, because the view can be seconds old.
  */
 void
-pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next)
+pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next,
+									 uint64 leader_heard_at)
 {
 	static XLogRecPtr blocked_lsn;
 	static uint64 stalled_since;
@@ -259,7 +261,7 @@ pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next)
 	uint64		now = pgq_now_mono();
 	pid_t		startup_pid = (pid_t) pg_atomic_read_u32(cancel_conflicts);
 	bool		canceling = startup_pid != 0;
-	bool		needed = commits_wait_for_this_standby(facts, now) || leads_next;
+	bool		needed = commits_wait_for_this_standby(facts, now, leader_heard_at) || leads_next;
 	ReplayBlocker blocker;
 
 	track_replay_stall(facts);
