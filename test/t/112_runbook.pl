@@ -72,9 +72,11 @@ sub sure
 }
 
 is( (run_it(
-		'pg_quorum', 'init', '--initdb', own(1),
-		'--set=archive_mode=on', '--set=archive_command=true', '--set=quorum.backup_max_age=0',
-		'--allow=127.0.0.1/32', "--token-file=$token"))[0],
+		'pg_quorum', 'init',
+		'--initdb', own(1),
+		'--set=archive_mode=on', '--set=archive_command=true',
+		'--set=quorum.backup_max_age=0', '--allow=127.0.0.1/32',
+		"--token-file=$token"))[0],
 	0,
 	'a cluster');
 is((run_it('pg_quorum', 'join', own($_), "\@$token"))[0], 0, "n$_ joins") for 2, 3;
