@@ -17,7 +17,7 @@ REGRESS = 01_surface 07_update 10_views
 
 CORE_SRC = $(sort $(wildcard src/core/*.c))
 NET_SRC = $(sort $(wildcard src/net/*.c))
-HTTP_SRC = $(sort $(wildcard src/http/*.c))
+HTTP_SRC = $(sort $(wildcard src/problems/*.c src/http/*.c))
 SHARED_SRC = $(sort $(wildcard src/shared/*.c))
 PG_SRC = $(sort $(wildcard src/pg/*.c src/pg/*/*.c src/features/*/*.c))
 OBJS = $(patsubst %.c,%.o,$(CORE_SRC) $(NET_SRC) $(HTTP_SRC) $(SHARED_SRC) $(PG_SRC))

@@ -15,7 +15,7 @@
 #include <time.h>
 
 #include "core/quorum_types.h"
-#include "http_cluster_health_input.h"
+#include "problems/classify.h"
 
 /* ---- status data ---- */
 
@@ -299,7 +299,7 @@ extern bool http_health_status_needs_no_snapshot(const HttpRequest *request);
 /* ---- http_cluster_health_input.c ----------------------------------------------------- */
 
 extern void http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
-									 HttpHealthReport *report);
+									 PgqHealthReport *report);
 
 extern bool http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
 									 int index);

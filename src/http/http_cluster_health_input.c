@@ -2,7 +2,7 @@
  * http_cluster_health_input.c
  *	  Derive the input of the cluster health classification from a snapshot.
  *
- * The classification itself is in http_cluster_health.c.  It uses only current information.  The
+ * The classification itself is in classify.c.  It uses only current information.  The
  * findings of quorum.check(), which may be a minute old, are displayed separately.
  */
 #include "http.h"
@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "core/quorum_members.h"
-#include "http_reason_texts.h"
+#include "problems/reason_texts.h"
 
 /*
  * Return true if the member streams the current term's WAL from a member other than this node.
@@ -36,11 +36,11 @@ skip_words(const char *text, const char *prefix)
 
 /*
  * Convert the problem that the leader has reported to this standby, if it concerns the member.  The
- * leader sends the text of an HttpProblem, which begins with the member's name.
+ * leader sends the text of an PgqProblem, which begins with the member's name.
  */
 static void
 apply_leader_report(const QuorumView *view, const QuorumMemberView *member,
-					HttpMemberHealth *health)
+					PgqMemberHealth *health)
 {
 	const char *report = skip_words(view->leader_report, member->member.name);
 	const char *no_wal = skip_words(report, PGQ_NO_WAL_TEXT);
@@ -69,7 +69,7 @@ http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 {
 	const QuorumView *view = &snapshot->view;
 	const QuorumMemberView *member = &view->members[index];
-	HttpMemberHealth reported = {0};
+	PgqMemberHealth reported = {0};
 
 	/* A witness without a vote is listed as a learner. */
 	if (member->is_leader || member->member.kind == QUORUM_WITNESS ||
@@ -97,7 +97,7 @@ http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
  */
 static void
 fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int index,
-				   HttpMemberHealth *health)
+				   PgqMemberHealth *health)
 {
 	const QuorumView *view = &snapshot->view;
 	const QuorumMemberView *member = &view->members[index];
@@ -123,16 +123,16 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 }
 
 /*
- * Classify the cluster's health from a snapshot.  The result is HTTP_STANDALONE if this node is not
+ * Classify the cluster's health from a snapshot.  The result is PGQ_STANDALONE if this node is not
  * a member.  Problem texts are copied into the report, but report->leader points into the snapshot.
  */
 void
 http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
-						 HttpHealthReport *report)
+						 PgqHealthReport *report)
 {
 	const QuorumView *view = &snapshot->view;
 	const QuorumMemberView *successor = quorum_view_find(view, view->outlook.heir);
-	HttpCluster cluster;
+	PgqCluster cluster;
 	char		paused[40] = "";
 	HttpBuffer	text;
 
@@ -170,7 +170,7 @@ http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 		http_buf_append(&text, " UTC");
 		cluster.paused = paused;
 	}
-	http_classify_cluster_health(&cluster, report);
+	pgq_classify_cluster_health(&cluster, report);
 	if (!snapshot->is_member)
-		report->health = HTTP_STANDALONE;
+		report->health = PGQ_STANDALONE;
 }

@@ -14,7 +14,7 @@
 
 #include "core/quorum_members.h"
 #include "http.h"
-#include "http_reason_texts.h"
+#include "problems/reason_texts.h"
 
 /*
  * Table elements have explicit ARIA roles, because narrow screens lay them out as blocks, which
@@ -50,24 +50,24 @@ static const char *const health_css_classes[] = {"healthy", "degraded", "down", 
 
 /* Append a one-line health summary, for use in the page heading and the window title. */
 static void
-add_headline(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpBuffer *body)
+add_headline(const HttpSnapshot *snapshot, const PgqHealthReport *report, HttpBuffer *body)
 {
 	static const char *const words[] = {"Healthy: ", "Degraded: ", "Down: ", ""};
 
 	http_buf_append(body, words[report->health]);
-	if (report->health == HTTP_DOWN && report->leader == NULL && snapshot->view.removed)
+	if (report->health == PGQ_DOWN && report->leader == NULL && snapshot->view.removed)
 	{
 		http_buf_append(body, "this member " PGQ_REMOVED_TEXT);
 		return;
 	}
-	http_buf_append_html_escaped(body, report->health == HTTP_STANDALONE ? snapshot->name :
+	http_buf_append_html_escaped(body, report->health == PGQ_STANDALONE ? snapshot->name :
 								 report->leader != NULL ? report->leader : "no leader");
-	if (report->health == HTTP_STANDALONE)
+	if (report->health == PGQ_STANDALONE)
 		http_buf_append(body, snapshot->membership == NULL ||
 						strcmp(snapshot->membership, "none") == 0 ?
 						" is not a member of a cluster" : " is inactive in its cluster");
 	else if (report->leader != NULL)
-		http_buf_append(body, report->health == HTTP_DOWN ? " is the leader, but rejects clients" : " leads");
+		http_buf_append(body, report->health == PGQ_DOWN ? " is the leader, but rejects clients" : " leads");
 }
 
 /* Return true if another member would take over now, without an operator, if the leader failed. */
@@ -101,19 +101,19 @@ add_voter_summary(const QuorumView *view, bool serves, HttpBuffer *body)
 
 /* Append a problem with its advice.  A command for this host can be run as it stands. */
 static void
-add_problem(const HttpSnapshot *snapshot, const HttpProblem *problem, HttpBuffer *body)
+add_problem(const HttpSnapshot *snapshot, const PgqProblem *problem, HttpBuffer *body)
 {
 	bool		is_for_other_host = problem->type->on_member &&
 		strcmp(problem->member, snapshot->name) != 0;
-	char		text[4 * HTTP_PROBLEM_SIZE];
+	char		text[4 * PGQ_PROBLEM_SIZE];
 
 	http_buf_append(body, "<li><strong>");
 	http_buf_append_html_escaped(body, problem->text);
 	http_buf_append(body, "</strong>. ");
-	if (http_problem_advice(problem, text) != NULL)
+	if (pgq_problem_advice(problem, text) != NULL)
 		http_buf_append_html_escaped(body, text);
-	if (http_problem_command(problem, is_for_other_host || snapshot->directory == NULL ?
-							 "DIRECTORY" : snapshot->directory, text, sizeof(text)) != NULL)
+	if (pgq_problem_command(problem, is_for_other_host || snapshot->directory == NULL ?
+							"DIRECTORY" : snapshot->directory, text, sizeof(text)) != NULL)
 	{
 		http_buf_append(body, " <code>");
 		http_buf_append_html_escaped(body, text);
@@ -123,7 +123,7 @@ add_problem(const HttpSnapshot *snapshot, const HttpProblem *problem, HttpBuffer
 }
 
 static bool
-report_contains_text(const HttpHealthReport *report, const char *text)
+report_contains_text(const PgqHealthReport *report, const char *text)
 {
 	for (int i = 0; i < report->problem_count; i++)
 		if (strstr(report->problems[i].text, text) != NULL)
@@ -136,13 +136,13 @@ report_contains_text(const HttpHealthReport *report, const char *text)
  * snapshot.
  */
 static void
-add_health_banner(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpBuffer *body)
+add_health_banner(const HttpSnapshot *snapshot, const PgqHealthReport *report, HttpBuffer *body)
 {
 	http_buf_printf(body, "<header class=\"%s\">\n<h1 aria-live=\"polite\">", health_css_classes[report->health]);
 	add_headline(snapshot, report, body);
 	http_buf_append(body, "</h1>\n");
 	if (snapshot->is_member && !snapshot->view.removed)
-		add_voter_summary(&snapshot->view, report->health != HTTP_DOWN, body);
+		add_voter_summary(&snapshot->view, report->health != PGQ_DOWN, body);
 	http_buf_append(body, "<ul>");
 	for (int i = 0; i < report->problem_count; i++)
 		add_problem(snapshot, &report->problems[i], body);
@@ -171,7 +171,7 @@ add_health_banner(const HttpSnapshot *snapshot, const HttpHealthReport *report, 
 }
 
 static void
-add_html_head(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpBuffer *body)
+add_html_head(const HttpSnapshot *snapshot, const PgqHealthReport *report, HttpBuffer *body)
 {
 	http_buf_append(body, "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n"
 					"<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<title>");
@@ -475,10 +475,10 @@ add_failovers_section(const HttpSnapshot *snapshot, HttpBuffer *body)
  * recent, so the finding is then hidden.
  */
 static bool
-report_covers_finding(const HttpHealthReport *report, const HttpFinding *finding)
+report_covers_finding(const PgqHealthReport *report, const HttpFinding *finding)
 {
 	if (strcmp(finding->topic, "failover") == 0 || strcmp(finding->topic, "pause") == 0)
-		return report->health != HTTP_HEALTHY;
+		return report->health != PGQ_HEALTHY;
 	for (int i = 0; i < report->member_problem_count && strcmp(finding->topic, "members") == 0; i++)
 	{
 		const char *text = report->problems[i].text;	/* starts with the member name, as the
@@ -495,7 +495,7 @@ report_covers_finding(const HttpHealthReport *report, const HttpFinding *finding
  * report covers.  Returns the number of rows.
  */
 static int
-add_finding_rows(const HttpSnapshot *snapshot, const HttpHealthReport *report, const char *severity,
+add_finding_rows(const HttpSnapshot *snapshot, const PgqHealthReport *report, const char *severity,
 				 HttpBuffer *body)
 {
 	int			count = 0;
@@ -532,7 +532,7 @@ add_stale_check_warning(const HttpSnapshot *snapshot, HttpBuffer *body)
 }
 
 static void
-add_findings_section(const HttpSnapshot *snapshot, const HttpHealthReport *report, HttpBuffer *body)
+add_findings_section(const HttpSnapshot *snapshot, const PgqHealthReport *report, HttpBuffer *body)
 {
 	const char *note = "<p class=\"quiet\">For details and hints, run pg_quorum check.</p>\n";
 
@@ -545,7 +545,7 @@ add_findings_section(const HttpSnapshot *snapshot, const HttpHealthReport *repor
 		http_buf_append(body, "<table role=\"table\"><tbody role=\"rowgroup\">\n");
 		if (add_finding_rows(snapshot, report, "error", body) +
 			add_finding_rows(snapshot, report, "warning", body) == 0)
-			note = report->health == HTTP_HEALTHY ? "<p class=\"ok\">No problems were found.</p>\n" :
+			note = report->health == PGQ_HEALTHY ? "<p class=\"ok\">No problems were found.</p>\n" :
 				"<p class=\"quiet\">No other problems were found.</p>\n";
 		http_buf_printf(body, "</tbody></table>\n%s", note);
 		http_buf_append(body, "<details><summary>Checks that passed</summary>\n<table "
@@ -562,7 +562,7 @@ add_findings_section(const HttpSnapshot *snapshot, const HttpHealthReport *repor
 void
 http_render_status_page(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
 {
-	HttpHealthReport report;
+	PgqHealthReport report;
 
 	http_build_health_report(snapshot, live, &report);
 	add_html_head(snapshot, &report, body);

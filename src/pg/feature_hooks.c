@@ -277,7 +277,7 @@ pgq_features_describe_health(bool is_primary, char *buffer)
  * neither, if this server is not an active member.  Called in a backend.
  */
 bool
-pgq_features_classify_health(QuorumView *view, HttpHealthReport *report)
+pgq_features_classify_health(QuorumView *view, PgqHealthReport *report)
 {
 	return pgq_monitor_classify_health(view, report);
 }

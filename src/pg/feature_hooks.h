@@ -14,8 +14,8 @@
 
 #include "check/check.h"
 #include "core/quorum_types.h"
-#include "http/http_cluster_health_input.h"
 #include "net/transport.h"
+#include "problems/classify.h"
 
 extern void pgq_features_tick(const QuorumView *view);
 
@@ -32,7 +32,7 @@ extern void pgq_features_prepare_switchover(const char *successor, uint64 deadli
 
 extern void pgq_features_ensure_http_server(void);
 
-extern bool pgq_features_classify_health(QuorumView *view, HttpHealthReport *report);
+extern bool pgq_features_classify_health(QuorumView *view, PgqHealthReport *report);
 
 extern void pgq_features_validate_broadcast(const char *payload);
 

@@ -556,10 +556,10 @@ test_problem_kinds(void)
 	snapshot.view.members[2].member.kind = QUORUM_WITNESS;
 	snapshot.view.outlook.reachable = 2;
 	test_claim(PAGE_HAS("Down: ", "may lack commits that a has", "Start a."), "the only server that can lead is named");
-	for (int kind = 0; kind < HTTP_PROBLEM_KIND_COUNT; kind++)
-		if (http_problem_types[kind].text == NULL ||
-			(http_problem_types[kind].reason != NULL &&
-			 (int) http_problem_kind_of_reason(http_problem_types[kind].reason) != kind))
+	for (int kind = 0; kind < PGQ_PROBLEM_KIND_COUNT; kind++)
+		if (pgq_problem_types[kind].text == NULL ||
+			(pgq_problem_types[kind].reason != NULL &&
+			 (int) pgq_problem_kind_of_reason(pgq_problem_types[kind].reason) != kind))
 			test_claim(false, "every kind has a text, and a reason that no other kind claims");
 }
 
@@ -644,12 +644,12 @@ test_drills(void)
 static void
 test_remaining_voters(void)
 {
-	test_claim(http_warning_about_remaining_voters(3, 3, 2) == NULL &&
-			   http_warning_about_remaining_voters(5, 4, 4) == NULL,
+	test_claim(pgq_warning_about_remaining_voters(3, 3, 2) == NULL &&
+			   pgq_warning_about_remaining_voters(5, 4, 4) == NULL,
 			   "a change that leaves a spare voter and a successor needs no warning");
-	test_claim(http_warning_about_remaining_voters(2, 2, 2) != NULL, "two voters do");
-	test_claim(http_warning_about_remaining_voters(4, 3, 3) != NULL, "... and so does a bare majority");
-	test_claim(http_warning_about_remaining_voters(3, 3, 1) != NULL, "... or one server with witnesses");
+	test_claim(pgq_warning_about_remaining_voters(2, 2, 2) != NULL, "two voters do");
+	test_claim(pgq_warning_about_remaining_voters(4, 3, 3) != NULL, "... and so does a bare majority");
+	test_claim(pgq_warning_about_remaining_voters(3, 3, 1) != NULL, "... or one server with witnesses");
 }
 
 int

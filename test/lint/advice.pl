@@ -1,8 +1,8 @@
 # advice.pl
 #	  Prints each command that pg_quorum advises users to run, but that no test runs.  Called by tidy.sh.
 #
-# Advice is a row of src/http/http_problems.c that names a command, called after its kind
-# (HTTP_PROBLEM_LOST_SLOT is "lost-slot"), or any other code after a comment "advice: NAME".  A test
+# Advice is a row of src/problems/problem.c that names a command, called after its kind
+# (PGQ_PROBLEM_LOST_SLOT is "lost-slot"), or any other code after a comment "advice: NAME".  A test
 # runs it with follow_advice('NAME', ...) of QuorumAdvice.pm.  Otherwise test/lint/advice-not-run needs a
 # line "NAME: reason".
 use strict;
@@ -16,11 +16,11 @@ sub text_of
 	return scalar <$file>;
 }
 
-my $table = 'src/http/http_problems.c';
+my $table = 'src/problems/problem.c';
 my $exceptions = 'test/lint/advice-not-run';
 my %is_run = map { $_ => 1 } map { text_of($_) =~ /^[^#\n]*\bfollow_advice\(\s*'([\w-]+)'/mg } glob 'test/t/*.pl';
 my %is_listed = map { $_ => 1 } text_of($exceptions) =~ /^([\w-]+): \S/mg;
-my %rows = text_of($table) =~ /^\t\[HTTP_PROBLEM_(\w+)\] = (.*?)(?=^\t\[|^\};)/msg;
+my %rows = text_of($table) =~ /^\t\[PGQ_PROBLEM_(\w+)\] = (.*?)(?=^\t\[|^\};)/msg;
 my %home = map { lc(tr/_/-/r) => $table } grep { $rows{$_} =~ /\.command\b|pg_quorum [a-z]/ } keys %rows;
 
 print "$table: no row was found\n" if !%rows;

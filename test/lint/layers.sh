@@ -11,7 +11,7 @@ export LC_ALL
 
 # The layers of each program, lowest first.  A file may use its own layer and earlier ones.  A
 # layer is a folder below src, or a single file that does not belong to the layer of its folder.
-library='core http net shared
+library='core problems http net shared
 	pg/base pg/preflight pg/wal pg/walarchive pg/health pg/datadir pg/redo pg/boot pg/rejoin
 	pg/slotsync pg/walsender pg/stream pg/retention pg/maintenance pg/auth pg/commit pg/worker
 	pg/sql pg/check pg/broadcast
@@ -19,10 +19,10 @@ library='core http net shared
 	features/app_lease features/sites features/upgrade features/drill features/monitor
 	features/prewarm features/proxy
 	pg'
-command='core http net shared bin/base bin/host bin/cluster bin
+command='core problems http net shared bin/base bin/host bin/cluster bin
 	bin/settings bin/member bin/restore bin/undo bin/upgrade bin/drill bin/hold bin/takeover bin/up bin/uninstall bin/sandbox
 	bin/main.c'
-witness='core http net shared bin/base witness'
+witness='core problems http net shared bin/base witness'
 
 # The layers within src/net.  A name stands for name.c, name.h and name_*.[ch], except for files
 # that are listed themselves.
@@ -95,7 +95,7 @@ includes()
 		}' - "$@"
 }
 
-includes src/core/*.[ch] src/http/*.[ch] src/net/*.[ch] src/shared/*.[ch] \
+includes src/core/*.[ch] src/problems/*.[ch] src/http/*.[ch] src/net/*.[ch] src/shared/*.[ch] \
 	src/pg/*.[ch] src/pg/*/*.[ch] src/features/*/*.[ch] >"$work/library.includes"
 
 check 'library: no file includes a header of a later layer, except feature_hooks.h' \
@@ -109,8 +109,8 @@ check 'the core includes only itself and freestanding C' \
 	"$(grep -n '#include' src/core/*.[ch] | grep -vE '#include "quorum_[a-z_]+\.h"' |
 		grep -vE "#include <($(one_of "$core_includes"))>")"
 
-check 'src/http includes only itself, the types of the core and POSIX, and only http_server.c has sockets' \
-	"$(grep -n '#include "' src/http/*.[ch] | grep -vE '"(http[a-z_]*\.h|core/quorum_(types|members)\.h)"'
+check 'src/http includes only itself, src/problems, the types of the core and POSIX, and only http_server.c has sockets' \
+	"$(grep -n '#include "' src/http/*.[ch] | grep -vE '"((http|problems/)[a-z_]*\.h|core/quorum_(types|members)\.h)"'
 	grep -nE '#include <(sys/socket|netdb|netinet/in|poll|unistd)\.h>' src/http/*.[ch] | grep -v '^src/http/http_server\.c:')"
 
 # The sections of quorum_internal.h give the order.  A file without a section may call none of

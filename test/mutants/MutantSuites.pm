@@ -127,7 +127,7 @@ sub checked
 # ---- what needs no server -----------------------------------------------------------------
 
 my %include = ('test/sim' => '-Itest/sim', 'test/scenarios' => '-Itest/sim', 'test/sim/pairs' => '-Itest/sim', 'test/sim/cutover' => '-Itest/sim', 'test/model' => '-Itest/model', 'test/core' => '-Itest/core -Isrc -Ibuild/http',
-	'src/http' => '-Isrc -Ibuild/http', 'src/net' => '-Isrc', 'src/bin/up' => '-Isrc');
+	'src/http' => '-Isrc -Ibuild/http', 'src/problems' => '-Isrc', 'src/net' => '-Isrc', 'src/bin/up' => '-Isrc');
 
 # Objects of these sources in $into, made when they are not there.
 sub objects
@@ -168,7 +168,7 @@ sub sources_of
 	return ($self->sources('src/core'), $self->sources('test/sim', qr{/main\.c$}), $self->sources("test/sim/$kind")) if $kind =~ /^(?:pairs|cutover)$/;
 	return ($self->sources('src/core'), $self->sources('test/model')) if $kind eq 'model';
 	my %tested = (hardware_id => 'src/net/hardware_id_unique.c', up_decision => 'src/bin/up/up_decision.c');
-	return ($self->sources('src/core'), $word eq 'http' ? $self->sources('src/http') : (), $tested{$word} // (), $self->sources('test/core', qr{/test_}), "test/core/test_$word.c");
+	return ($self->sources('src/core'), $word eq 'http' ? ($self->sources('src/problems'), $self->sources('src/http')) : (), $tested{$word} // (), $self->sources('test/core', qr{/test_}), "test/core/test_$word.c");
 }
 
 # The program of a suite, with the changed files of the mutant in it.

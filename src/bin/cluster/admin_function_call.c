@@ -109,7 +109,7 @@ void
 admin_warn_about_remaining_voters(int voters, int reachable, int reachable_with_data)
 {
 	const char *warning =
-		http_warning_about_remaining_voters(voters, reachable, reachable_with_data);
+		pgq_warning_about_remaining_voters(voters, reachable, reachable_with_data);
 
 	if (warning == NULL)
 		return;

@@ -71,8 +71,8 @@ list_members_ahead(const Survey *survey, const Member *member)
 		if (other != member && has_running_copy(other) &&
 			(!is_wal_end_known(other) || member_has_more_wal(other, member) ||
 			 end_lsn(other) > end_lsn(member) ||
-			 (http_problem_kind_of_reason(other->reason) == HTTP_PROBLEM_KEPT_COMMITS &&
-			  http_problem_kind_of_reason(member->reason) != HTTP_PROBLEM_KEPT_COMMITS)))
+			 (pgq_problem_kind_of_reason(other->reason) == PGQ_PROBLEM_KEPT_COMMITS &&
+			  pgq_problem_kind_of_reason(member->reason) != PGQ_PROBLEM_KEPT_COMMITS)))
 			names = names == NULL ? other->name : psprintf("%s, %s", names, other->name);
 	}
 	return names;
@@ -183,7 +183,7 @@ best_copy_make_leader(PGconn *session, const Member *chosen, const char *functio
 
 /* Return which commits are lost if "best" is forced.  An unreachable voter may have had more. */
 static const char *
-describe_loss(const Survey *survey, const Member *best, HttpProblemKind kind)
+describe_loss(const Survey *survey, const Member *best, PgqProblemKind kind)
 {
 	const Member *most = best;
 
@@ -195,27 +195,27 @@ describe_loss(const Survey *survey, const Member *best, HttpProblemKind kind)
 	if (most != best)
 		return psprintf("commits after %s will be lost (%s had WAL up to %s)", best->lsn,
 						most->name, most->lsn != NULL ? most->lsn : "more");
-	return kind == HTTP_PROBLEM_WAL_LOST ? "commits that it lacks will be lost" :
+	return kind == PGQ_PROBLEM_WAL_LOST ? "commits that it lacks will be lost" :
 		"commits that only they have will be lost";
 }
 
 /* Suggest a takeover if a member of another site has the best copy.  Returns false if none has. */
 static bool
-advise_takeover(Survey *survey, HttpProblemKind kind)
+advise_takeover(Survey *survey, PgqProblemKind kind)
 {
 	for (const Member *m = survey->members; m < survey->members + survey->count; m++)
 	{
 		const char *voter_site = other_site_of_voters(survey, m);
 		const char *site = member_get_members_view_column(m, "site");
-		HttpProblem *problem;
+		PgqProblem *problem;
 
 		if (voter_site == NULL || !is_best_copy(survey, m))
 			continue;
-		problem = http_report_add(&survey->health, HTTP_PROBLEM_SITE_LOST, m->name,
-								  psprintf(kind == HTTP_PROBLEM_WAL_LOST ?
-										   "if no other voter of site %s can be started, site %s can take over" :
-										   "if site %s is permanently lost, site %s can take over",
-										   voter_site, site));
+		problem = pgq_report_add(&survey->health, PGQ_PROBLEM_SITE_LOST, m->name,
+								 psprintf(kind == PGQ_PROBLEM_WAL_LOST ?
+										  "if no other voter of site %s can be started, site %s can take over" :
+										  "if site %s is permanently lost, site %s can take over",
+										  voter_site, site));
 		strlcpy(problem->argument, shell_quote_word(site), sizeof(problem->argument));
 		return true;
 	}
@@ -229,7 +229,7 @@ advise_takeover(Survey *survey, HttpProblemKind kind)
  * that command asks the voters first (rule F4).
  */
 void
-best_copy_advise(Survey *survey, HttpProblemKind kind)
+best_copy_advise(Survey *survey, PgqProblemKind kind)
 {
 	const Member *best = survey->isolated ? NULL : best_copy_to_force(survey);
 	bool		voter_responds = false;
@@ -238,16 +238,16 @@ best_copy_advise(Survey *survey, HttpProblemKind kind)
 		voter_responds |= m->endpoint != NULL && strcmp(m->kind, "voter") == 0;
 	if (best != NULL)
 	{
-		http_report_add(&survey->health, kind, best->name, describe_loss(survey, best, kind));
+		pgq_report_add(&survey->health, kind, best->name, describe_loss(survey, best, kind));
 		return;
 	}
 	if ((survey->isolated && voter_responds) || advise_takeover(survey, kind) || survey->isolated)
 		return;
-	http_report_add(&survey->health, HTTP_PROBLEM_NO_BEST_COPY, NULL, NULL);
+	pgq_report_add(&survey->health, PGQ_PROBLEM_NO_BEST_COPY, NULL, NULL);
 	for (const Member *m = survey->members; m < survey->members + survey->count; m++)
 	{
 		if (has_running_copy(m))
-			http_report_add(&survey->health, HTTP_PROBLEM_COPY, m->name,
-							describe_choice(survey, m));
+			pgq_report_add(&survey->health, PGQ_PROBLEM_COPY, m->name,
+						   describe_choice(survey, m));
 	}
 }

@@ -18,6 +18,6 @@ extern void best_copy_warn_unless_chosen(const Survey *survey, const Member *cho
 extern bool best_copy_make_leader(PGconn *session, const Member *chosen, const char *function,
 								  const char *confirmation);
 
-extern void best_copy_advise(Survey *survey, HttpProblemKind kind);
+extern void best_copy_advise(Survey *survey, PgqProblemKind kind);
 
 #endif							/* PGQ_BEST_COPY_H */

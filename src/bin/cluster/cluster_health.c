@@ -3,7 +3,7 @@
  *	  Derive the health of the cluster from a survey of its members.
  *
  * The classification itself is shared with the servers' HTTP endpoint
- * (src/http/http_cluster_health.c).  This file supplies its input from the members' responses and
+ * (src/problems/classify.c).  This file supplies its input from the members' responses and
  * from our own connection attempts, and adds the problems that only the command can see.  It is
  * part of every survey (member_survey.c).
  */
@@ -11,8 +11,8 @@
 
 #include "best_copy.h"
 #include "bin/host/member_config_files.h"
-#include "http/http_reason_texts.h"
 #include "member_release.h"
+#include "problems/reason_texts.h"
 
 /*
  * Return true if we can tell whether a learner is streaming: either it responded itself, or the
@@ -82,7 +82,7 @@ can_commit_without_leader(const Survey *survey)
  * its creation yet.  So is a rejection of the login that the local member would use for a rewind.
  */
 static void
-fill_session_error(const Survey *survey, const Member *member, HttpMemberHealth *info)
+fill_session_error(const Survey *survey, const Member *member, PgqMemberHealth *info)
 {
 	const Endpoint *e = member->failed_endpoint;
 	const char *code = e == NULL ? "" : e->sqlstate[0] != '\0' ? e->sqlstate : e->query_sqlstate;
@@ -100,14 +100,14 @@ fill_session_error(const Survey *survey, const Member *member, HttpMemberHealth 
 	if (strcmp(code, "XX001") == 0 || strcmp(code, "XX002") == 0 ||
 		(strcmp(code, "58P01") == 0 &&
 		 (strstr(member->error, "base/") != NULL || strstr(member->error, "global/") != NULL)))
-		info->session_error_kind = HTTP_PROBLEM_CATALOG_DAMAGE;
+		info->session_error_kind = PGQ_PROBLEM_CATALOG_DAMAGE;
 	else if (strcmp(code, "XX000") == 0 || ((lacks_object || rejects_member) && is_current))
-		info->session_error_kind = HTTP_PROBLEM_SESSION_ERROR;
+		info->session_error_kind = PGQ_PROBLEM_SESSION_ERROR;
 	else if (info->leads && member->endpoint == NULL && !rejects_only_us(member))
 		info->session_error_kind = can_commit_without_leader(survey) ?
-			HTTP_PROBLEM_LEADER_SILENT : HTTP_PROBLEM_NEEDED_LEADER_SILENT;
+			PGQ_PROBLEM_LEADER_SILENT : PGQ_PROBLEM_NEEDED_LEADER_SILENT;
 	else if (survey->leader == NULL && e != NULL && e->hangs)
-		info->session_error_kind = HTTP_PROBLEM_MEMBER_SILENT;
+		info->session_error_kind = PGQ_PROBLEM_MEMBER_SILENT;
 	else
 		return;
 	info->session_error = member->error != NULL ? member->error : "its port is not known";
@@ -132,7 +132,7 @@ is_starting_or_stopping(const Member *member)
  * reachable voters and electable standbys.
  */
 static void
-fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
+fill_member_health(Survey *survey, const Member *member, PgqMemberHealth *info)
 {
 	bool		electable = is_true(member_get_members_view_column(member, "electable"));
 	const char *reported = member_get_members_view_column(member, "reason");
@@ -154,8 +154,8 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
 	info->own_reason = strcmp(member->kind, "witness") == 0 ? member->reason :
 		member_get_status_view_column(member, "reason");
 	if (member->endpoint == NULL &&
-		(electable || http_problem_kind_of_reason(reported) == HTTP_PROBLEM_STARTING ||
-		 http_problem_kind_of_reason(reported) == HTTP_PROBLEM_KEPT_COMMITS))
+		(electable || pgq_problem_kind_of_reason(reported) == PGQ_PROBLEM_STARTING ||
+		 pgq_problem_kind_of_reason(reported) == PGQ_PROBLEM_KEPT_COMMITS))
 		info->own_reason = reported;
 
 	/* No member may have reported this yet.  The SQLSTATE is the same as with hot_standby = off. */
@@ -181,7 +181,7 @@ fill_member_health(Survey *survey, const Member *member, HttpMemberHealth *info)
  * is the case.  SQL objects up to 1.2 do not report the name, so it defaults to "another member".
  */
 static void
-fill_successor_health(const Survey *survey, HttpCluster *cluster)
+fill_successor_health(const Survey *survey, PgqCluster *cluster)
 {
 	const PGresult *status = survey->reference->results[0];
 
@@ -224,10 +224,10 @@ survey_format_command_with_datadir(const Survey *survey, const Member *member, c
  * directory of the member on whose host it must run, or otherwise our own connection options.
  */
 const char *
-survey_problem_command(const Survey *survey, const HttpProblem *problem)
+survey_problem_command(const Survey *survey, const PgqProblem *problem)
 {
-	char		buffer[2 * HTTP_PROBLEM_SIZE];
-	const char *command = http_problem_command(problem, NULL, buffer, sizeof(buffer));
+	char		buffer[2 * PGQ_PROBLEM_SIZE];
+	const char *command = pgq_problem_command(problem, NULL, buffer, sizeof(buffer));
 
 	if (command == NULL)
 		return NULL;
@@ -267,7 +267,7 @@ could_others_have_leader(const Survey *survey)
  * tells whether silence means anything.
  */
 static bool
-is_majority_down(const Survey *survey, HttpProblemKind own_problem)
+is_majority_down(const Survey *survey, PgqProblemKind own_problem)
 {
 	int			running = 0;
 
@@ -278,20 +278,20 @@ is_majority_down(const Survey *survey, HttpProblemKind own_problem)
 		if (strcmp(member->kind, "learner") != 0 && member_is_running(member))
 			running++;
 	}
-	return running < survey->quorum && own_problem != HTTP_PROBLEM_AWAITS_FAILOVER &&
-		own_problem != HTTP_PROBLEM_PAUSED;
+	return running < survey->quorum && own_problem != PGQ_PROBLEM_AWAITS_FAILOVER &&
+		own_problem != PGQ_PROBLEM_PAUSED;
 }
 
 /* Link a problem to the member that it concerns, and supply what its command needs to know. */
 static void
-attach_member_problem(Survey *survey, HttpProblem *problem)
+attach_member_problem(Survey *survey, PgqProblem *problem)
 {
 	Member	   *member = unconstify(Member *, survey_find_member(survey, problem->member));
 	const char *address = psprintf(strchr(member->host, ':') != NULL ? "[%s]:%s" : "%s:%s",
 								   member->host, member_get_members_view_column(member, "quorum_port"));
 
 	member->problem = problem;
-	if (problem->kind == HTTP_PROBLEM_STATE_UNREADABLE)
+	if (problem->kind == PGQ_PROBLEM_STATE_UNREADABLE)
 		snprintf(problem->argument, sizeof(problem->argument), "-p %s --address=%s", member->pg_port,
 				 shell_quote_word(address));
 }
@@ -321,12 +321,12 @@ find_no_leader_reason(const Survey *survey)
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
-		HttpProblemKind kind = member->endpoint == NULL ? HTTP_PROBLEM_OTHER :
-			http_problem_kind_of_reason(member->reason);
+		PgqProblemKind kind = member->endpoint == NULL ? PGQ_PROBLEM_OTHER :
+			pgq_problem_kind_of_reason(member->reason);
 
-		if (kind == HTTP_PROBLEM_WAL_LOST && http_problem_kind_of_reason(reason) != kind)
+		if (kind == PGQ_PROBLEM_WAL_LOST && pgq_problem_kind_of_reason(reason) != kind)
 			return member->reason;
-		if (kind == HTTP_PROBLEM_AWAITS_FAILOVER && (reason == NULL || reason[0] == '\0'))
+		if (kind == PGQ_PROBLEM_AWAITS_FAILOVER && (reason == NULL || reason[0] == '\0'))
 			reason = member->reason;
 	}
 	return reason;
@@ -339,14 +339,14 @@ find_no_leader_reason(const Survey *survey)
 void
 survey_evaluate_health(Survey *survey)
 {
-	static HttpCluster cluster;
-	HttpHealthReport *health = &survey->health;
+	static PgqCluster cluster;
+	PgqHealthReport *health = &survey->health;
 	const PGresult *status = survey->reference->results[0];
 	const char *voters = result_field(status, 0, "voters");
 	const char *quorum = result_field(status, 0, "quorum");
 	const char *automatic = result_field(status, 0, "automatic_failover");
 	const char *reason = find_no_leader_reason(survey);
-	HttpProblemKind own_problem = http_problem_kind_of_reason(reason);
+	PgqProblemKind own_problem = pgq_problem_kind_of_reason(reason);
 
 	memset(&cluster, 0, sizeof(cluster));
 	survey->voters_reachable = survey->electable = 0;
@@ -360,7 +360,7 @@ survey_evaluate_health(Survey *survey)
 	survey->paused_until = result_field(status, 0, "paused_until");
 	if (survey->paused_until != NULL)
 		cluster.paused = strip_fractional_seconds(survey->paused_until);
-	for (int i = 0; i < survey->count && i < HTTP_MEMBERS_MAX; i++)
+	for (int i = 0; i < survey->count && i < PGQ_MEMBERS_MAX; i++)
 	{
 		survey->members[i].problem = NULL;
 		fill_member_health(survey, &survey->members[i], &cluster.members[cluster.count++]);
@@ -372,26 +372,26 @@ survey_evaluate_health(Survey *survey)
 		cluster.no_leader_reason = reason;
 	else
 		cluster.fatal_zone = result_field(survey->leader->reporter->results[0], 0, "fatal_zone");
-	survey->lost_wal = own_problem == HTTP_PROBLEM_WAL_LOST;
+	survey->lost_wal = own_problem == PGQ_PROBLEM_WAL_LOST;
 	survey->isolated = survey->leader == NULL && survey->removed == NULL &&
-		could_others_have_leader(survey) && own_problem != HTTP_PROBLEM_AWAITS_FAILOVER &&
-		own_problem != HTTP_PROBLEM_WAL_LOST;
+		could_others_have_leader(survey) && own_problem != PGQ_PROBLEM_AWAITS_FAILOVER &&
+		own_problem != PGQ_PROBLEM_WAL_LOST;
 	cluster.isolated = survey->isolated ? result_field(status, 0, "node_name") : NULL;
 	cluster.removed = survey->removed;
 	fill_successor_health(survey, &cluster);
-	http_classify_cluster_health(&cluster, health);
+	pgq_classify_cluster_health(&cluster, health);
 	for (int i = 0; i < health->member_problem_count; i++)
 		if (health->problems[i].member != NULL)
 			attach_member_problem(survey, &health->problems[i]);
 	if (survey->leader != NULL &&
-		http_problem_kind_of_reason(survey->leader->reason) == HTTP_PROBLEM_STANDBY_CLUSTER)
-		http_report_add(health, HTTP_PROBLEM_STANDBY_CLUSTER, survey->leader->name, NULL);
+		pgq_problem_kind_of_reason(survey->leader->reason) == PGQ_PROBLEM_STANDBY_CLUSTER)
+		pgq_report_add(health, PGQ_PROBLEM_STANDBY_CLUSTER, survey->leader->name, NULL);
 	if (survey->leader == NULL && survey->removed == NULL && is_majority_down(survey, own_problem))
-		best_copy_advise(survey, HTTP_PROBLEM_MAJORITY_LOST);
-	else if (survey->leader == NULL && own_problem == HTTP_PROBLEM_WAL_LOST)
+		best_copy_advise(survey, PGQ_PROBLEM_MAJORITY_LOST);
+	else if (survey->leader == NULL && own_problem == PGQ_PROBLEM_WAL_LOST)
 		best_copy_advise(survey, own_problem);
-	survey->code = health->health == HTTP_HEALTHY ? EXIT_FINE :
-		health->health == HTTP_DEGRADED ? EXIT_DEGRADED : EXIT_NO_LEADER;
+	survey->code = health->health == PGQ_HEALTHY ? EXIT_FINE :
+		health->health == PGQ_DEGRADED ? EXIT_DEGRADED : EXIT_NO_LEADER;
 }
 
 /*

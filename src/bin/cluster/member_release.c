@@ -10,7 +10,7 @@
 #include "member_release.h"
 
 #include "core/quorum_message.h"
-#include "http/http_reason_texts.h"
+#include "problems/reason_texts.h"
 
 static const char release_sql[] =
 "SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1) AS release";
@@ -82,14 +82,14 @@ is_too_old(const char *release)
 bool
 member_release_require_supported(const Survey *survey, const Member *member)
 {
-	HttpProblem problem;
-	char		advice[HTTP_PROBLEM_SIZE];
+	PgqProblem problem;
+	char		advice[PGQ_PROBLEM_SIZE];
 
 	if (member == NULL || !(member_release_is_rejected(survey, member) ||
 							is_too_old(member_release_query(survey, member))))
 		return true;
-	http_problem_init(&problem, HTTP_PROBLEM_OUTDATED, member->name, NULL);
-	return refuse("%s", http_problem_advice(&problem, advice), problem.text);
+	pgq_problem_init(&problem, PGQ_PROBLEM_OUTDATED, member->name, NULL);
+	return refuse("%s", pgq_problem_advice(&problem, advice), problem.text);
 }
 
 /*
@@ -120,12 +120,12 @@ member_release_add_problems(Survey *survey)
 		if (!is_too_old(release))
 			appendPQExpBuffer(others, "%s%s (%s)", others->len > 0 ? ", " : "", member->name, release);
 		else if (member->problem == NULL)
-			member->problem = http_report_add(&survey->health, HTTP_PROBLEM_OUTDATED, member->name,
-											  NULL);
+			member->problem = pgq_report_add(&survey->health, PGQ_PROBLEM_OUTDATED, member->name,
+											 NULL);
 	}
 	if (others->len > 0)
-		http_report_add(&survey->health, HTTP_PROBLEM_OTHER_RELEASE, NULL, others->data);
-	if (survey->code == EXIT_FINE && survey->health.health != HTTP_HEALTHY)
+		pgq_report_add(&survey->health, PGQ_PROBLEM_OTHER_RELEASE, NULL, others->data);
+	if (survey->code == EXIT_FINE && survey->health.health != PGQ_HEALTHY)
 		survey->code = EXIT_DEGRADED;
 	destroyPQExpBuffer(others);
 }

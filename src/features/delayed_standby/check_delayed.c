@@ -12,7 +12,7 @@
 #include "utils/guc.h"
 
 #include "delayed.h"
-#include "http/http_reason_texts.h"
+#include "problems/reason_texts.h"
 
 static const char *
 replay_delay_string(void)

@@ -3,7 +3,7 @@
  *	  Record changes of the cluster's health on the leader, and share problems.
  *
  * The classification is the one that the status page, the metrics and "pg_quorum status" use (see
- * src/http/http_cluster_health.c).  Restarting members are briefly unreachable, so a new state is
+ * src/problems/classify.c).  Restarting members are briefly unreachable, so a new state is
  * logged only after it has lasted for STABLE_PERIOD_US.  The server log has the first problem, and
  * quorum.history that of each member.  This code runs in the quorum worker.
  *
@@ -38,9 +38,9 @@ typedef struct ProblemRecord
 {
 	char		member[QUORUM_NAME_SIZE];	/* empty for the cluster */
 	uint64		began_at;		/* there has been a problem since then; 0 = there is none */
-	HttpProblemKind kind;		/* at the last tick */
+	PgqProblemKind kind;		/* at the last tick */
 	uint64		kind_since;
-	HttpProblemKind recorded_kind;
+	PgqProblemKind recorded_kind;
 	char		text[PGQ_HISTORY_DETAIL_SIZE];	/* as last recorded; empty = not recorded yet */
 } ProblemRecord;
 
@@ -50,7 +50,7 @@ static char member_problem[QUORUM_REASON_SIZE];
 
 /* Classify the health of the cluster that this server leads.  "reason" is its status reason. */
 static void
-classify_cluster(const QuorumView *view, const char *reason, HttpHealthReport *report)
+classify_cluster(const QuorumView *view, const char *reason, PgqHealthReport *report)
 {
 	static HttpSnapshot snapshot;
 	HttpLiveStatus live = {.serves = true};
@@ -69,15 +69,15 @@ classify_cluster(const QuorumView *view, const char *reason, HttpHealthReport *r
  * is the leader's own problem, or otherwise the first one of a reachable member.
  */
 static const char *
-choose_problem_for_peers(const HttpHealthReport *report)
+choose_problem_for_peers(const PgqHealthReport *report)
 {
 	const char *chosen = "";
 
 	for (int i = 0; i < report->member_problem_count; i++)
 	{
-		const HttpProblem *problem = &report->problems[i];
+		const PgqProblem *problem = &report->problems[i];
 
-		if (problem->member != NULL && problem->kind != HTTP_PROBLEM_UNREACHABLE &&
+		if (problem->member != NULL && problem->kind != PGQ_PROBLEM_UNREACHABLE &&
 			(chosen[0] == '\0' || problem->member == report->leader))
 			chosen = problem->text;
 	}
@@ -86,11 +86,11 @@ choose_problem_for_peers(const HttpHealthReport *report)
 
 /* Log that the cluster is degraded, with the advice for its first problem. */
 static void
-log_problem(const HttpProblem *problem)
+log_problem(const PgqProblem *problem)
 {
-	char		hint[HTTP_HINT_SIZE] = "";
+	char		hint[PGQ_HINT_SIZE] = "";
 
-	(void) http_problem_hint(problem, pgq_node_name, DataDir, hint);
+	(void) pgq_problem_hint(problem, pgq_node_name, DataDir, hint);
 	ereport(WARNING,
 			(errmsg("quorum: the cluster is degraded: %s", problem->text),
 			 problem->type->command != NULL ? errhint("%s", hint) :
@@ -102,7 +102,7 @@ log_problem(const HttpProblem *problem)
  * its kind or ends.  "problem" is NULL if there is none now.
  */
 static void
-record_problem(ProblemRecord *record, const HttpProblem *problem, QuorumTerm term)
+record_problem(ProblemRecord *record, const PgqProblem *problem, QuorumTerm term)
 {
 	uint64		now = pgq_now_mono();
 
@@ -132,16 +132,16 @@ record_problem(ProblemRecord *record, const HttpProblem *problem, QuorumTerm ter
  * Return the problem of the named member, or the first one of the whole cluster if the name is
  * empty.  Returns NULL if there is none.
  */
-static const HttpProblem *
-find_problem(const QuorumView *view, const HttpHealthReport *report, const char *name)
+static const PgqProblem *
+find_problem(const QuorumView *view, const PgqHealthReport *report, const char *name)
 {
 	for (int i = 0; i < report->problem_count; i++)
 	{
-		const HttpProblem *problem = &report->problems[i];
+		const PgqProblem *problem = &report->problems[i];
 		bool		of_member = i < report->member_problem_count && problem->member != NULL &&
 			!problem->type->from_backlog;
 
-		if (problem->type->severity != HTTP_NOTE &&
+		if (problem->type->severity != PGQ_NOTE &&
 			(of_member ? strcmp(problem->member, name) == 0 :
 			 name[0] == '\0' && view->outlook.voters >= VOTERS_MIN))
 			return problem;
@@ -151,7 +151,7 @@ find_problem(const QuorumView *view, const HttpHealthReport *report, const char 
 
 /* Update quorum.history for the problems of each member, and for those of the whole cluster. */
 static void
-record_problems(const QuorumView *view, const HttpHealthReport *report)
+record_problems(const QuorumView *view, const PgqHealthReport *report)
 {
 	static ProblemRecord records[QUORUM_MAX_NODES + 1];
 
@@ -174,14 +174,14 @@ record_problems(const QuorumView *view, const HttpHealthReport *report)
  * learn of that, because it does not degrade the cluster.
  */
 static void
-record_unreadable_archive(const QuorumView *view, HttpProblemKind kind, const char *reason)
+record_unreadable_archive(const QuorumView *view, PgqProblemKind kind, const char *reason)
 {
 	static ProblemRecord record;
-	HttpProblem problem;
+	PgqProblem problem;
 
 	strlcpy(record.member, pgq_node_name, sizeof(record.member));
-	http_problem_init(&problem, kind, pgq_node_name, reason);
-	record_problem(&record, kind == HTTP_PROBLEM_ARCHIVE_READ ? &problem : NULL, view->term);
+	pgq_problem_init(&problem, kind, pgq_node_name, reason);
+	record_problem(&record, kind == PGQ_PROBLEM_ARCHIVE_READ ? &problem : NULL, view->term);
 }
 
 /*
@@ -189,16 +189,16 @@ record_unreadable_archive(const QuorumView *view, HttpProblemKind kind, const ch
  * message when it is healthy again.
  */
 static void
-log_stable_change(const QuorumView *view, const HttpHealthReport *report)
+log_stable_change(const QuorumView *view, const PgqHealthReport *report)
 {
 	static char logged[2 * QUORUM_NAME_SIZE] = "";
 	static char last[sizeof(logged)] = "";
 	static uint64 since = 0;
-	const HttpProblem *first = &report->problems[0];
+	const PgqProblem *first = &report->problems[0];
 	char		key[sizeof(logged)] = "";
 
 	/* The text would not do as a key: it can contain running times. */
-	if (report->health != HTTP_HEALTHY)
+	if (report->health != PGQ_HEALTHY)
 		snprintf(key, sizeof(key), "%d %s", first->kind, first->member != NULL ? first->member : "");
 	if (strcmp(key, last) != 0)
 		since = pgq_now_mono();
@@ -206,7 +206,7 @@ log_stable_change(const QuorumView *view, const HttpHealthReport *report)
 	if (strcmp(key, logged) == 0 || pgq_now_mono() - since < STABLE_PERIOD_US)
 		return;
 	strlcpy(logged, key, sizeof(logged));
-	if (report->health != HTTP_HEALTHY)
+	if (report->health != PGQ_HEALTHY)
 		log_problem(first);
 	else
 		ereport(LOG,
@@ -221,20 +221,20 @@ log_stable_change(const QuorumView *view, const HttpHealthReport *report)
 void
 pgq_log_cluster_health_if_changed(const QuorumView *view)
 {
-	static HttpHealthReport report;
+	static PgqHealthReport report;
 	char		buffer[QUORUM_REASON_SIZE];
 	const char *reason;
-	HttpProblemKind kind;
+	PgqProblemKind kind;
 
 	if (XLogArchivingActive())
 		pgstat_clear_snapshot();	/* the archiver's statistics are cached otherwise */
 	reason = pgq_reason_for_node_status(view, buffer);
-	kind = http_problem_kind_of_reason(reason);
+	kind = pgq_problem_kind_of_reason(reason);
 	record_unreadable_archive(view, kind, reason);
 	own_problem[0] = '\0';
 
 	/* A certificate problem comes from QuorumFacts.reason; copied back, it would never end. */
-	if (http_problem_degrades_member(kind) && kind != HTTP_PROBLEM_UNFOLLOWABLE)
+	if (pgq_problem_degrades_member(kind) && kind != PGQ_PROBLEM_UNFOLLOWABLE)
 		strlcpy(own_problem, reason, sizeof(own_problem));
 	member_problem[0] = '\0';
 	if (view->role != QUORUM_ROLE_LEADER || !pgq_gate_is_open())

@@ -72,7 +72,7 @@ extern void pgq_monitor_take_snapshot(HttpSnapshot *snapshot, HttpSnapshotLevel 
 
 extern void pgq_monitor_collect_member_stats(HttpSnapshot *snapshot);
 
-extern bool pgq_monitor_classify_health(QuorumView *view, HttpHealthReport *report);
+extern bool pgq_monitor_classify_health(QuorumView *view, PgqHealthReport *report);
 
 /* ---- health_log.c ------------------------------------------------------------ */
 

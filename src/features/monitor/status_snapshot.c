@@ -405,7 +405,7 @@ pgq_monitor_take_snapshot(HttpSnapshot *snapshot, HttpSnapshotLevel level)
  * backend.
  */
 bool
-pgq_monitor_classify_health(QuorumView *view, HttpHealthReport *report)
+pgq_monitor_classify_health(QuorumView *view, PgqHealthReport *report)
 {
 	HttpSnapshot *snapshot = palloc0(sizeof(HttpSnapshot));
 	HttpLiveStatus live = {.serves = pgq_gate_is_open_with_valid_lease()};
@@ -427,10 +427,10 @@ pgq_monitor_classify_health(QuorumView *view, HttpHealthReport *report)
 Datum
 pgq_cluster_health(PG_FUNCTION_ARGS)
 {
-	HttpHealthReport *report = palloc0(sizeof(HttpHealthReport));
+	PgqHealthReport *report = palloc0(sizeof(PgqHealthReport));
 
 	if (!pgq_monitor_classify_health(palloc(sizeof(QuorumView)), report))
 		PG_RETURN_NULL();
-	PG_RETURN_TEXT_P(cstring_to_text(report->health == HTTP_HEALTHY ? "healthy" :
-									 report->health == HTTP_DEGRADED ? "degraded" : "down"));
+	PG_RETURN_TEXT_P(cstring_to_text(report->health == PGQ_HEALTHY ? "healthy" :
+									 report->health == PGQ_DEGRADED ? "degraded" : "down"));
 }

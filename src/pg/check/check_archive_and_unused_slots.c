@@ -22,7 +22,7 @@
 #include "base/slot_name.h"
 #include "check.h"
 #include "core/quorum_types.h"
-#include "http/http_reason_texts.h"
+#include "problems/reason_texts.h"
 #include "slotsync/slotsync.h"
 #include "wal/wal_space_thresholds.h"
 #include "walarchive/walarchive.h"

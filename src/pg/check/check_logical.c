@@ -24,8 +24,8 @@
 #include "base/shmem.h"
 #include "check.h"
 #include "slotsync/slotsync.h"
-#include "http/http_reason_texts.h"
 #include "commit/switchover_target_connectable.h"
+#include "problems/reason_texts.h"
 
 #define UPGRADE_PUBLICATION	"quorum_upgrade"	/* "pg_quorum upgrade" replicates our tables on purpose */
 

@@ -20,8 +20,8 @@
 #include "check.h"
 #include "core/quorum_words.h"
 #include "health/health.h"
-#include "http/http_reason_texts.h"
 #include "net/messages_matched_by_cli.h"
+#include "problems/reason_texts.h"
 #include "sql/sql.h"
 
 #define INSPECTION_WAIT_US	UINT64CONST(10000000)

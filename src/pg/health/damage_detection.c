@@ -30,7 +30,7 @@
 #include "base/damage_marker_files.h"
 #include "base/files.h"
 #include "health.h"
-#include "http/http_reason_texts.h"
+#include "problems/reason_texts.h"
 
 /* Detail of PGQ_DAMAGE_PAGE if the page is known.  Other members parse it. */
 #define PAGE_DETAIL_FORMAT	"block %u of relation %s is invalid"

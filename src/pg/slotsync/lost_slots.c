@@ -32,7 +32,7 @@
 #include "base/compat.h"
 #include "base/files.h"
 #include "base/shmem.h"
-#include "http/http_reason_texts.h"
+#include "problems/reason_texts.h"
 #include "slotsync.h"
 #include "wal/noop_record.h"
 

@@ -24,8 +24,8 @@
 #include "core/quorum_words.h"
 #include "feature_hooks.h"
 #include "health/health.h"
-#include "http/http_problems.h"
-#include "http/http_reason_texts.h"
+#include "problems/problem.h"
+#include "problems/reason_texts.h"
 #include "slotsync/slotsync.h"
 #include "stream/slots.h"
 #include "wal/wal_space_thresholds.h"
@@ -330,16 +330,16 @@ describe_own_faults(const QuorumView *view, char *buffer)
 
 	pgq_health_describe_faults(pgq_damage_get_degraded_flags(), buffer);
 	if (buffer[0] == '\0' && self != NULL &&
-		http_problem_kind_of_reason(self->reason) == HTTP_PROBLEM_UNFOLLOWABLE)
+		pgq_problem_kind_of_reason(self->reason) == PGQ_PROBLEM_UNFOLLOWABLE)
 		strlcpy(buffer, self->reason, QUORUM_REASON_SIZE);
 }
 
 /* Write a reason of the given kind if "cause" is not empty, unless there is a reason already. */
 static void
-describe_probe_failure(HttpProblemKind kind, const char *cause, char *buffer)
+describe_probe_failure(PgqProblemKind kind, const char *cause, char *buffer)
 {
 	if (buffer[0] == '\0' && cause[0] != '\0')
-		snprintf(buffer, QUORUM_REASON_SIZE, "%s: %s", http_problem_types[kind].reason, cause);
+		snprintf(buffer, QUORUM_REASON_SIZE, "%s: %s", pgq_problem_types[kind].reason, cause);
 }
 
 /*
@@ -358,13 +358,13 @@ describe_failed_probe(const QuorumView *view, char *buffer)
 
 		if (quorum_view_find(view, failure->id) != NULL &&
 			(failure->stream_failed || !pgq_shared->is_delayed))
-			describe_probe_failure(failure->stream_failed ? HTTP_PROBLEM_CANNOT_FOLLOW :
-								   HTTP_PROBLEM_CANNOT_REWIND, failure->reason, buffer);
+			describe_probe_failure(failure->stream_failed ? PGQ_PROBLEM_CANNOT_FOLLOW :
+								   PGQ_PROBLEM_CANNOT_REWIND, failure->reason, buffer);
 	}
-	describe_probe_failure(HTTP_PROBLEM_CANNOT_RESTART, probe->restart_blocker, buffer);
-	describe_probe_failure(HTTP_PROBLEM_CANNOT_REWIND, probe->rewind_blocker, buffer);
-	describe_probe_failure(HTTP_PROBLEM_CANNOT_CLONE, probe->clone_blocker, buffer);
-	describe_probe_failure(HTTP_PROBLEM_NO_CLONE_SOURCE, probe->backup_blocker, buffer);
+	describe_probe_failure(PGQ_PROBLEM_CANNOT_RESTART, probe->restart_blocker, buffer);
+	describe_probe_failure(PGQ_PROBLEM_CANNOT_REWIND, probe->rewind_blocker, buffer);
+	describe_probe_failure(PGQ_PROBLEM_CANNOT_CLONE, probe->clone_blocker, buffer);
+	describe_probe_failure(PGQ_PROBLEM_NO_CLONE_SOURCE, probe->backup_blocker, buffer);
 	LWLockRelease(pgq_shared->lock);
 }
 
@@ -390,7 +390,7 @@ describe_rejected_secret(const QuorumView *view, char *buffer)
 	{
 		if (pgq_member_has_rejected_secret(view, i))
 			snprintf(buffer, QUORUM_REASON_SIZE, "%s: %s has another secret",
-					 http_problem_types[HTTP_PROBLEM_CANNOT_FOLLOW].reason,
+					 pgq_problem_types[PGQ_PROBLEM_CANNOT_FOLLOW].reason,
 					 view->members[i].member.name);
 	}
 }
@@ -521,7 +521,7 @@ pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member,
 			PGQ_WITNESS_RELEASE_TEXT "later than " PGQ_VERSION;
 	if (view->paused_until != 0)
 		describe_pause(view, buffer);
-	if (member->heard && http_problem_kind_of_reason(member->reason) == HTTP_PROBLEM_KEPT_COMMITS)
+	if (member->heard && pgq_problem_kind_of_reason(member->reason) == PGQ_PROBLEM_KEPT_COMMITS)
 		return member->reason;
 	if (member->is_self && view->electable)
 		return NULL;

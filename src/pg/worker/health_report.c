@@ -22,10 +22,10 @@
 #include "core/quorum_members.h"
 #include "feature_hooks.h"
 #include "health/health.h"
-#include "http/http_reason_texts.h"
 #include "net/transport_peers.h"
 #include "wal/block_wal_writes.h"
 #include "maintenance/blocking_tasks_and_probes.h"
+#include "problems/reason_texts.h"
 #include "worker.h"
 
 /* How long the server log must be blocked before a leader, or a standby, reports it. */

@@ -1,12 +1,12 @@
 /*
- * http_reason_texts.h
+ * reason_texts.h
  *	  Status reasons that the health classification and the pg_quorum command recognize.
  *
  * The server produces these texts in quorum.status and quorum.members.  The command reads them from
  * members of other releases too, so they must not change.
  */
-#ifndef PGQ_HTTP_REASON_TEXTS_H
-#define PGQ_HTTP_REASON_TEXTS_H
+#ifndef PGQ_REASON_TEXTS_H
+#define PGQ_REASON_TEXTS_H
 
 /* Subcommand that replaces the data of a damaged member with a copy of a sound one. */
 #define PGQ_RECLONE_COMMAND	"rejoin --clone"
@@ -100,4 +100,4 @@
  */
 #define PGQ_STANDBY_CLUSTER_TEXT	"standby cluster: clients write to another cluster"
 
-#endif							/* PGQ_HTTP_REASON_TEXTS_H */
+#endif							/* PGQ_REASON_TEXTS_H */

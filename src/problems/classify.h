@@ -1,22 +1,22 @@
 /*
- * http_cluster_health_input.h
+ * classify.h
  *	  Input and result types of the cluster health classification.
  *
  * The status page, the metrics, the server log and the pg_quorum command all use the same
- * classification.  Each fills in an HttpCluster with what it knows and passes it to
- * http_classify_cluster_health().  A cluster is healthy if it accepts writes and could tolerate the
+ * classification.  Each fills in an PgqCluster with what it knows and passes it to
+ * pgq_classify_cluster_health().  A cluster is healthy if it accepts writes and could tolerate the
  * loss of any one voter.
  */
-#ifndef PGQ_HTTP_CLUSTER_HEALTH_INPUT_H
-#define PGQ_HTTP_CLUSTER_HEALTH_INPUT_H
+#ifndef PGQ_CLASSIFY_H
+#define PGQ_CLASSIFY_H
 
-#include "http_problems.h"
+#include "problem.h"
 
-#define HTTP_MEMBERS_MAX	32
-#define HTTP_PROBLEMS_MAX	(2 * HTTP_MEMBERS_MAX + 9)
+#define PGQ_MEMBERS_MAX	32
+#define PGQ_PROBLEMS_MAX	(2 * PGQ_MEMBERS_MAX + 9)
 
 /* What the caller knows about the health of one member. */
-typedef struct HttpMemberHealth
+typedef struct PgqMemberHealth
 {
 	const char *name;
 	bool		votes;
@@ -29,16 +29,16 @@ typedef struct HttpMemberHealth
 	bool		not_streaming;	/* it should be receiving WAL but is not */
 	const char *session_error;	/* why the caller cannot query it; NULL = it can, or that says
 								 * nothing about its health */
-	HttpProblemKind session_error_kind;
+	PgqProblemKind session_error_kind;
 	bool		state_unreadable;	/* its server runs, but cannot read its state file */
 	const char *unelectable_reason;	/* NULL if it is electable or is not meant to be */
 	const char *reason;			/* if not_streaming: the reason that it reports; NULL = unknown */
 	const char *own_reason;		/* the reason in its own quorum.status; NULL = none or unknown */
 	bool		reported;		/* the leader has judged own_reason to be a problem */
 	bool		cut_off;		/* it is unreachable for the leader, but responds to the caller */
-} HttpMemberHealth;
+} PgqMemberHealth;
 
-typedef struct HttpCluster
+typedef struct PgqCluster
 {
 	const char *leader;			/* name of the leader; NULL = none */
 	bool		serves;			/* the leader accepts writes */
@@ -57,34 +57,34 @@ typedef struct HttpCluster
 	const char *fatal_zone;		/* availability zone whose loss the cluster is configured to survive
 								 * but currently would not; NULL = none */
 	int			count;
-	HttpMemberHealth members[HTTP_MEMBERS_MAX];
-} HttpCluster;
+	PgqMemberHealth members[PGQ_MEMBERS_MAX];
+} PgqCluster;
 
-typedef enum HttpHealth
+typedef enum PgqHealth
 {
-	HTTP_HEALTHY,
-	HTTP_DEGRADED,				/* accepts writes, but has a problem or might not survive a
+	PGQ_HEALTHY,
+	PGQ_DEGRADED,				/* accepts writes, but has a problem or might not survive a
 								 * failure */
-	HTTP_DOWN,					/* no member is known to accept writes */
-	HTTP_STANDALONE				/* this node is not a member of a cluster */
-} HttpHealth;
+	PGQ_DOWN,					/* no member is known to accept writes */
+	PGQ_STANDALONE				/* this node is not a member of a cluster */
+} PgqHealth;
 
-typedef struct HttpHealthReport
+typedef struct PgqHealthReport
 {
-	HttpHealth	health;
+	PgqHealth	health;
 	const char *leader;			/* name of the leader; NULL = none */
 	int			member_problem_count;	/* the first this many entries of problems[] concern a
 										 * failover pause or a single member */
 	int			problem_count;
-	HttpProblem problems[HTTP_PROBLEMS_MAX];
-} HttpHealthReport;
+	PgqProblem problems[PGQ_PROBLEMS_MAX];
+} PgqHealthReport;
 
-extern HttpProblem *http_report_add(HttpHealthReport *report, HttpProblemKind kind,
-									const char *member, const char *detail);
+extern PgqProblem *pgq_report_add(PgqHealthReport *report, PgqProblemKind kind,
+								  const char *member, const char *detail);
 
-extern const char *http_warning_about_remaining_voters(int voters, int reachable,
-													   int reachable_with_data);
+extern const char *pgq_warning_about_remaining_voters(int voters, int reachable,
+													  int reachable_with_data);
 
-extern void http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *report);
+extern void pgq_classify_cluster_health(const PgqCluster *cluster, PgqHealthReport *report);
 
-#endif							/* PGQ_HTTP_CLUSTER_HEALTH_INPUT_H */
+#endif							/* PGQ_CLASSIFY_H */

@@ -1,37 +1,37 @@
 /*
- * http_cluster_health.c
+ * classify.c
  *	  Classify a cluster as healthy, degraded or down, and list its problems.
  *
  * This file is compiled into both the server library and the pg_quorum command, so that they always
  * agree.  The input is collected by http_cluster_health_input.c in a server and by
- * src/bin/cluster/cluster_health.c in the command.  The texts are in http_problems.c.
+ * src/bin/cluster/cluster_health.c in the command.  The texts are in problem.c.
  */
-#include "http_cluster_health_input.h"
+#include "classify.h"
 
 #include <stdio.h>
 #include <string.h>
 
-#include "http_reason_texts.h"
+#include "reason_texts.h"
 
 /*
  * Append a problem to the report, and return it.  The report has room for one problem and one note
- * of each member, and all of the cluster.  See http_problem_init() for the arguments.
+ * of each member, and all of the cluster.  See pgq_problem_init() for the arguments.
  */
-HttpProblem *
-http_report_add(HttpHealthReport *report, HttpProblemKind kind, const char *member,
-				const char *detail)
+PgqProblem *
+pgq_report_add(PgqHealthReport *report, PgqProblemKind kind, const char *member,
+			   const char *detail)
 {
-	HttpProblem *problem = &report->problems[report->problem_count++];
+	PgqProblem *problem = &report->problems[report->problem_count++];
 
-	http_problem_init(problem, kind, member, detail);
-	if (report->health == HTTP_HEALTHY && problem->type->severity != HTTP_NOTE)
-		report->health = HTTP_DEGRADED;
+	pgq_problem_init(problem, kind, member, detail);
+	if (report->health == PGQ_HEALTHY && problem->type->severity != PGQ_NOTE)
+		report->health = PGQ_DEGRADED;
 	return problem;
 }
 
 /* Return what is known about an unreachable member besides its silence, or NULL. */
 static const char *
-describe_absent_member(const HttpMemberHealth *member)
+describe_absent_member(const PgqMemberHealth *member)
 {
 	if (member->unelectable_reason != NULL &&
 		strncmp(member->unelectable_reason, PGQ_NOT_HEARD_TEXT, strlen(PGQ_NOT_HEARD_TEXT)) == 0)
@@ -47,39 +47,39 @@ describe_absent_member(const HttpMemberHealth *member)
  * covers already.
  */
 static bool
-reason_is_problem(const HttpCluster *cluster, const HttpMemberHealth *member, HttpProblemKind kind)
+reason_is_problem(const PgqCluster *cluster, const PgqMemberHealth *member, PgqProblemKind kind)
 {
-	if (kind != HTTP_PROBLEM_OTHER)
-		return http_problem_degrades_member(kind);
+	if (kind != PGQ_PROBLEM_OTHER)
+		return pgq_problem_degrades_member(kind);
 	return member->own_reason != NULL && (member->reported || (member->leads && cluster->serves));
 }
 
 /* Add the member's most serious problem, if it has any, to the report. */
 static void
-check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHealthReport *report)
+check_member(const PgqCluster *cluster, const PgqMemberHealth *member, PgqHealthReport *report)
 {
-	HttpProblemKind own = http_problem_kind_of_reason(member->own_reason);
+	PgqProblemKind own = pgq_problem_kind_of_reason(member->own_reason);
 	const char *name = member->name;
 
 	if (member->outdated)
-		http_report_add(report, HTTP_PROBLEM_OUTDATED, name, NULL);
+		pgq_report_add(report, PGQ_PROBLEM_OUTDATED, name, NULL);
 	else if (!member->reachable)
-		http_report_add(report, member->cut_off ? HTTP_PROBLEM_CUT_OFF :
-						member->state_unreadable ? HTTP_PROBLEM_STATE_UNREADABLE :
-						HTTP_PROBLEM_UNREACHABLE, name, describe_absent_member(member));
-	else if (own == HTTP_PROBLEM_KEPT_COMMITS)
-		http_report_add(report, own, name, member->own_reason);
+		pgq_report_add(report, member->cut_off ? PGQ_PROBLEM_CUT_OFF :
+					   member->state_unreadable ? PGQ_PROBLEM_STATE_UNREADABLE :
+					   PGQ_PROBLEM_UNREACHABLE, name, describe_absent_member(member));
+	else if (own == PGQ_PROBLEM_KEPT_COMMITS)
+		pgq_report_add(report, own, name, member->own_reason);
 	else if (member->refuses)
-		http_report_add(report, HTTP_PROBLEM_PORT_CLOSED, name, NULL);
-	else if (member->session_error != NULL && own != HTTP_PROBLEM_DAMAGE)
-		http_report_add(report, member->session_error_kind, name, member->session_error);
+		pgq_report_add(report, PGQ_PROBLEM_PORT_CLOSED, name, NULL);
+	else if (member->session_error != NULL && own != PGQ_PROBLEM_DAMAGE)
+		pgq_report_add(report, member->session_error_kind, name, member->session_error);
 	else if (member->votes && !member->leads && member->unelectable_reason != NULL &&
 			 cluster->paused == NULL)
-		http_report_add(report, HTTP_PROBLEM_UNELECTABLE, name, member->unelectable_reason);
-	else if (member->not_streaming && own != HTTP_PROBLEM_DAMAGE)
-		http_report_add(report, HTTP_PROBLEM_NO_WAL, name, member->reason);
+		pgq_report_add(report, PGQ_PROBLEM_UNELECTABLE, name, member->unelectable_reason);
+	else if (member->not_streaming && own != PGQ_PROBLEM_DAMAGE)
+		pgq_report_add(report, PGQ_PROBLEM_NO_WAL, name, member->reason);
 	else if (reason_is_problem(cluster, member, own))
-		http_report_add(report, own, name, member->own_reason);
+		pgq_report_add(report, own, name, member->own_reason);
 }
 
 /*
@@ -87,13 +87,13 @@ check_member(const HttpCluster *cluster, const HttpMemberHealth *member, HttpHea
  * Otherwise return NULL.
  */
 static const char *
-find_only_candidate(const HttpCluster *cluster)
+find_only_candidate(const PgqCluster *cluster)
 {
 	const char *absent = NULL;
 
 	for (int i = 0; i < cluster->count; i++)
 	{
-		const HttpMemberHealth *member = &cluster->members[i];
+		const PgqMemberHealth *member = &cluster->members[i];
 
 		if (!member->votes || member->witness || member->out_of_sync)
 			continue;
@@ -109,59 +109,59 @@ find_only_candidate(const HttpCluster *cluster)
  * preferred, because it is more recent than our count of reachable voters.
  */
 static void
-report_cluster_down(const HttpCluster *cluster, HttpHealthReport *report)
+report_cluster_down(const PgqCluster *cluster, PgqHealthReport *report)
 {
-	HttpProblemKind kind = http_problem_kind_of_reason(cluster->no_leader_reason);
+	PgqProblemKind kind = pgq_problem_kind_of_reason(cluster->no_leader_reason);
 	const char *only_candidate = cluster->leader == NULL ? find_only_candidate(cluster) : NULL;
-	char		text[HTTP_PROBLEM_SIZE];
+	char		text[PGQ_PROBLEM_SIZE];
 
-	report->health = HTTP_DOWN;
+	report->health = PGQ_DOWN;
 	(void) snprintf(text, sizeof(text), "%d of %d voters %s reachable, %d " PGQ_TOO_FEW_VOTERS_TEXT,
 					cluster->reachable, cluster->voters, cluster->reachable == 1 ? "is" : "are",
 					cluster->needed);
-	if (kind == HTTP_PROBLEM_AWAITS_FAILOVER)
+	if (kind == PGQ_PROBLEM_AWAITS_FAILOVER)
 	{
-		http_report_add(report, kind, NULL, cluster->no_leader_reason);
+		pgq_report_add(report, kind, NULL, cluster->no_leader_reason);
 		return;
 	}
 	if (only_candidate != NULL && cluster->reachable >= cluster->needed)
-		http_report_add(report, HTTP_PROBLEM_NONE_IN_SYNC, only_candidate, NULL);
-	else if (kind == HTTP_PROBLEM_TOO_FEW_VOTERS)
-		http_report_add(report, kind, NULL, cluster->no_leader_reason);
+		pgq_report_add(report, PGQ_PROBLEM_NONE_IN_SYNC, only_candidate, NULL);
+	else if (kind == PGQ_PROBLEM_TOO_FEW_VOTERS)
+		pgq_report_add(report, kind, NULL, cluster->no_leader_reason);
 	else if (cluster->no_leader_reason != NULL && cluster->paused == NULL)
-		http_report_add(report, HTTP_PROBLEM_NO_LEADER, NULL, cluster->no_leader_reason);
+		pgq_report_add(report, PGQ_PROBLEM_NO_LEADER, NULL, cluster->no_leader_reason);
 	else if (cluster->leader == NULL && cluster->reachable < cluster->needed)
-		http_report_add(report, HTTP_PROBLEM_TOO_FEW_VOTERS, NULL, text);
+		pgq_report_add(report, PGQ_PROBLEM_TOO_FEW_VOTERS, NULL, text);
 	if (cluster->leader == NULL && cluster->isolated != NULL)
-		http_report_add(report, HTTP_PROBLEM_ISOLATED, cluster->isolated, NULL);
+		pgq_report_add(report, PGQ_PROBLEM_ISOLATED, cluster->isolated, NULL);
 	if (cluster->manual_failover)
-		http_report_add(report, HTTP_PROBLEM_MANUAL_FAILOVER, NULL, NULL);
+		pgq_report_add(report, PGQ_PROBLEM_MANUAL_FAILOVER, NULL, NULL);
 }
 
 /* Report what would go wrong if a member of a cluster that accepts writes failed now. */
 static void
-check_redundancy(const HttpCluster *cluster, HttpHealthReport *report)
+check_redundancy(const PgqCluster *cluster, PgqHealthReport *report)
 {
-	char		text[HTTP_PROBLEM_SIZE];
+	char		text[PGQ_PROBLEM_SIZE];
 
 	if (cluster->voters <= 2)
-		http_report_add(report, cluster->voters == 1 ? HTTP_PROBLEM_ONE_VOTER :
-						HTTP_PROBLEM_TWO_VOTERS, NULL, NULL);
+		pgq_report_add(report, cluster->voters == 1 ? PGQ_PROBLEM_ONE_VOTER :
+					   PGQ_PROBLEM_TWO_VOTERS, NULL, NULL);
 	else if (cluster->reachable <= cluster->needed)
 	{
 		(void) snprintf(text, sizeof(text), "%d", cluster->reachable);
-		http_report_add(report, HTTP_PROBLEM_NO_SPARE_VOTER, NULL, text);
+		pgq_report_add(report, PGQ_PROBLEM_NO_SPARE_VOTER, NULL, text);
 	}
 	else if (cluster->successor == NULL && cluster->paused == NULL)
-		http_report_add(report, HTTP_PROBLEM_NO_SUCCESSOR, cluster->leader, NULL);
+		pgq_report_add(report, PGQ_PROBLEM_NO_SUCCESSOR, cluster->leader, NULL);
 	else if (cluster->successor != NULL && cluster->successor_problems != NULL)
 	{
 		(void) snprintf(text, sizeof(text), "%s will become the leader, but cannot serve clients fully: %s",
 						cluster->successor, cluster->successor_problems);
-		http_report_add(report, HTTP_PROBLEM_DEGRADED_SUCCESSOR, cluster->leader, text);
+		pgq_report_add(report, PGQ_PROBLEM_DEGRADED_SUCCESSOR, cluster->leader, text);
 	}
 	if (cluster->fatal_zone != NULL)
-		http_report_add(report, HTTP_PROBLEM_FATAL_ZONE, NULL, cluster->fatal_zone);
+		pgq_report_add(report, PGQ_PROBLEM_FATAL_ZONE, NULL, cluster->fatal_zone);
 }
 
 /*
@@ -169,7 +169,7 @@ check_redundancy(const HttpCluster *cluster, HttpHealthReport *report)
  * possible.  Every command and function that takes a vote away uses this check.
  */
 const char *
-http_warning_about_remaining_voters(int voters, int reachable, int reachable_with_data)
+pgq_warning_about_remaining_voters(int voters, int reachable, int reachable_with_data)
 {
 	if (voters < 3)
 		return "with fewer than three voters, the cluster cannot survive the loss of a voter";
@@ -185,19 +185,19 @@ http_warning_about_remaining_voters(int voters, int reachable, int reachable_wit
  * Problem texts are copied into the report, but names point to the caller's strings.
  */
 void
-http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *report)
+pgq_classify_cluster_health(const PgqCluster *cluster, PgqHealthReport *report)
 {
-	memset(report, 0, offsetof(HttpHealthReport, problems));
+	memset(report, 0, offsetof(PgqHealthReport, problems));
 	report->leader = cluster->leader;
 	if (cluster->removed != NULL && cluster->leader == NULL)
 	{
 		/* What a removed member knows about the others is obsolete. */
-		report->health = HTTP_DOWN;
-		http_report_add(report, HTTP_PROBLEM_REMOVED, cluster->removed, NULL);
+		report->health = PGQ_DOWN;
+		pgq_report_add(report, PGQ_PROBLEM_REMOVED, cluster->removed, NULL);
 		return;
 	}
 	if (cluster->paused != NULL)
-		http_report_add(report, HTTP_PROBLEM_PAUSED, NULL, cluster->paused);
+		pgq_report_add(report, PGQ_PROBLEM_PAUSED, NULL, cluster->paused);
 	for (int i = 0; i < cluster->count; i++)
 		check_member(cluster, &cluster->members[i], report);
 	report->member_problem_count = report->problem_count;
@@ -209,9 +209,9 @@ http_classify_cluster_health(const HttpCluster *cluster, HttpHealthReport *repor
 	check_redundancy(cluster, report);
 
 	/* A note, because nothing that waits for a healthy cluster should wait for a new backup. */
-	for (const HttpMemberHealth *m = cluster->members; m < cluster->members + cluster->count; m++)
-		if (http_problem_kind_of_reason(m->own_reason) == HTTP_PROBLEM_ARCHIVE_READ)
-			http_report_add(report, HTTP_PROBLEM_ARCHIVE_READ, m->name, m->own_reason);
+	for (const PgqMemberHealth *m = cluster->members; m < cluster->members + cluster->count; m++)
+		if (pgq_problem_kind_of_reason(m->own_reason) == PGQ_PROBLEM_ARCHIVE_READ)
+			pgq_report_add(report, PGQ_PROBLEM_ARCHIVE_READ, m->name, m->own_reason);
 	if (cluster->manual_failover)
-		http_report_add(report, HTTP_PROBLEM_MANUAL_FAILOVER, NULL, NULL);
+		pgq_report_add(report, PGQ_PROBLEM_MANUAL_FAILOVER, NULL, NULL);
 }

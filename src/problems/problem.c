@@ -1,24 +1,24 @@
 /*
- * http_problems.c
+ * problem.c
  *	  The severity, text and advice of each kind of problem.
  *
  * "pg_quorum status", "pg_quorum check", quorum.check(), the status page and the server log all take
- * them from this table.  http_cluster_health.c decides which problems exist.
+ * them from this table.  classify.c decides which problems exist.
  *
  * Members report their own problem as text, in quorum.status and on the quorum port.  The receiver
- * converts that text with http_problem_kind_of_reason(), and then decides by the kind alone.  The
+ * converts that text with pgq_problem_kind_of_reason(), and then decides by the kind alone.  The
  * column "reason" of a released row must therefore not change.
  *
  * A test must run each command as it is printed; see test/lint/advice.pl.  Advice that can lose or
  * replace data says so, and belongs only to kinds for which no milder remedy exists.
  */
-#include "http_problems.h"
+#include "problem.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "core/quorum_members.h"
-#include "http_reason_texts.h"
+#include "reason_texts.h"
 
 #define OWN_REASON		"{member}: {detail}"
 #define CLONE_ADVICE	"replace all of its data with a copy of a sound member. Run on its host:"
@@ -32,160 +32,160 @@
 	.advice = "Correct the cause. For details, and to repeat the test, run:", .command = "pg_quorum check"}
 
 /* A fault that keeps a member from being elected, and that only the member itself knows. */
-#define OWN_OBSTACLE(words) {HTTP_FAILURE, .text = OWN_REASON, .reason = (words)}
+#define OWN_OBSTACLE(words) {PGQ_FAILURE, .text = OWN_REASON, .reason = (words)}
 
 /* The leader's estimate that the loss of a voter would stop commits for a long time (rule Q12). */
 #define BACKLOG(words, remedy) \
-	{HTTP_WARNING, .text = OWN_REASON, .reason = (words), .advice = (remedy), .from_backlog = true}
+	{PGQ_WARNING, .text = OWN_REASON, .reason = (words), .advice = (remedy), .from_backlog = true}
 
-const HttpProblemType http_problem_types[HTTP_PROBLEM_KIND_COUNT] = {
-	[HTTP_PROBLEM_OUTDATED] = {HTTP_FAILURE,
+const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT] = {
+	[PGQ_PROBLEM_OUTDATED] = {PGQ_FAILURE,
 		.text = "{member} " PGQ_OUTDATED_TEXT " to work with this one",
 		.advice = "If the other members run this release or the previous one, upgrade it, and restart it on its host. "
 		"Otherwise see \"Upgrading an older cluster\" in the manual."},
-	[HTTP_PROBLEM_UNREACHABLE] = {HTTP_FAILURE, .text = "{member} is unreachable{, and detail}",
+	[PGQ_PROBLEM_UNREACHABLE] = {PGQ_FAILURE, .text = "{member} is unreachable{, and detail}",
 		.advice = "Start the member's server, or repair the network between the members."},
-	[HTTP_PROBLEM_CUT_OFF] = {HTTP_FAILURE, .text = "{member} is unreachable{, and detail}",
+	[PGQ_PROBLEM_CUT_OFF] = {PGQ_FAILURE, .text = "{member} is unreachable{, and detail}",
 		.advice = "The member is running, but cut off from the leader. Check the network and its quorum port."},
-	[HTTP_PROBLEM_STATE_UNREADABLE] = {HTTP_FAILURE, .text = "{member} cannot read its state file",
+	[PGQ_PROBLEM_STATE_UNREADABLE] = {PGQ_FAILURE, .text = "{member} cannot read its state file",
 		.advice = "Its server log shows the cause. If the file is damaged or lost, replace all of the member's data with a copy of the leader's: "
 		"stop the server, save the output of \"pg_quorum token\" in the file \"token\" on its host, and run there:",
 		.command = "pg_quorum replace {member} {argument} --overwrite @token", .on_member = true},
-	[HTTP_PROBLEM_PORT_CLOSED] = {HTTP_FAILURE, .text = "{member} refuses connections",
+	[PGQ_PROBLEM_PORT_CLOSED] = {PGQ_FAILURE, .text = "{member} refuses connections",
 		.advice = "This is normal during a restart, rewind or clone. Otherwise, check its server log, and start the server."},
-	[HTTP_PROBLEM_CATALOG_DAMAGE] = {HTTP_FAILURE, .text = "{member} cannot read its catalogs: {detail}",
+	[PGQ_PROBLEM_CATALOG_DAMAGE] = {PGQ_FAILURE, .text = "{member} cannot read its catalogs: {detail}",
 		.advice = "Its files are damaged. If you cannot restore the file, " CLONE_ADVICE,
 		.command = "pg_quorum " PGQ_RECLONE_COMMAND, .on_member = true},
-	[HTTP_PROBLEM_SESSION_ERROR] = {HTTP_FAILURE, .text = "{member} rejects our session: {detail}",
+	[PGQ_PROBLEM_SESSION_ERROR] = {PGQ_FAILURE, .text = "{member} rejects our session: {detail}",
 		.advice = "Its server log shows the cause."},
-	[HTTP_PROBLEM_LEADER_SILENT] = {HTTP_FAILURE,
+	[PGQ_PROBLEM_LEADER_SILENT] = {PGQ_FAILURE,
 		.text = SILENT_LEADER,
 		.advice = "If clients get no answer either, switch over to another member:",
 		.command = "pg_quorum switchover"},
-	[HTTP_PROBLEM_NEEDED_LEADER_SILENT] = {HTTP_FAILURE, .text = SILENT_LEADER,
+	[PGQ_PROBLEM_NEEDED_LEADER_SILENT] = {PGQ_FAILURE, .text = SILENT_LEADER,
 		.advice = "The other members could not commit without it. " RESTART_ADVICE},
-	[HTTP_PROBLEM_MEMBER_SILENT] = {HTTP_FAILURE,
+	[PGQ_PROBLEM_MEMBER_SILENT] = {PGQ_FAILURE,
 		.text = "{member} is running, but does not answer queries from this host: {detail}",
 		.advice = RESTART_ADVICE},
-	[HTTP_PROBLEM_UNELECTABLE] = {HTTP_FAILURE, .text = "{member} " PGQ_UNELECTABLE_TEXT "{: detail}"},
-	[HTTP_PROBLEM_NO_WAL] = {HTTP_FAILURE, .text = "{member} " PGQ_NO_WAL_TEXT "{: detail}",
+	[PGQ_PROBLEM_UNELECTABLE] = {PGQ_FAILURE, .text = "{member} " PGQ_UNELECTABLE_TEXT "{: detail}"},
+	[PGQ_PROBLEM_NO_WAL] = {PGQ_FAILURE, .text = "{member} " PGQ_NO_WAL_TEXT "{: detail}",
 		.advice = "Its server log shows the cause."},
 
-	[HTTP_PROBLEM_OTHER] = {HTTP_FAILURE, .text = OWN_REASON},
-	[HTTP_PROBLEM_REPLAY_STALLED] = {HTTP_FAILURE, .text = "{member} {detail}",
+	[PGQ_PROBLEM_OTHER] = {PGQ_FAILURE, .text = OWN_REASON},
+	[PGQ_PROBLEM_REPLAY_STALLED] = {PGQ_FAILURE, .text = "{member} {detail}",
 		.reason = PGQ_REPLAY_STALLED_TEXT,
 		.advice = "If a session blocks replay, quorum.check() on that member names it. Otherwise check the member's server log and disk."},
-	[HTTP_PROBLEM_SLOW_FAILOVER] = BACKLOG(PGQ_SLOW_FAILOVER_TEXT,
+	[PGQ_PROBLEM_SLOW_FAILOVER] = BACKLOG(PGQ_SLOW_FAILOVER_TEXT,
 		"Reduce the write load, or give the standbys more memory or faster disks."),
-	[HTTP_PROBLEM_STALLED_FAILOVER] = BACKLOG(PGQ_STALLED_FAILOVER_TEXT,
+	[PGQ_PROBLEM_STALLED_FAILOVER] = BACKLOG(PGQ_STALLED_FAILOVER_TEXT,
 		"Let that standby continue its replay. There, quorum.check() reports a pause or the blocking session."),
-	[HTTP_PROBLEM_SLOW_RECEIVER] = BACKLOG(PGQ_SLOW_RECEIVER_TEXT,
+	[PGQ_PROBLEM_SLOW_RECEIVER] = BACKLOG(PGQ_SLOW_RECEIVER_TEXT,
 		"Check the network link and the disk of that standby, or reduce the write load. Stop no other voter until it has caught up."),
-	[HTTP_PROBLEM_STARTING] = {HTTP_WARNING, .text = OWN_REASON, .reason = PGQ_STARTING_TEXT,
+	[PGQ_PROBLEM_STARTING] = {PGQ_WARNING, .text = OWN_REASON, .reason = PGQ_STARTING_TEXT,
 		.advice = "Wait for its recovery before you stop another member."},
-	[HTTP_PROBLEM_ARCHIVE] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_ARCHIVE_TEXT,
+	[PGQ_PROBLEM_ARCHIVE] = {PGQ_FAILURE, .text = OWN_REASON, .reason = PGQ_ARCHIVE_TEXT,
 		.advice = "Repair or speed up archiving. The member's server log shows why the archive command fails."},
-	[HTTP_PROBLEM_DUPLICATE_ID] = {HTTP_FAILURE, .text = OWN_REASON,
+	[PGQ_PROBLEM_DUPLICATE_ID] = {PGQ_FAILURE, .text = OWN_REASON,
 		.reason = PGQ_DUPLICATE_ID_TEXT},
-	[HTTP_PROBLEM_DISK_FULL] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_FULL_TEXT,
+	[PGQ_PROBLEM_DISK_FULL] = {PGQ_FAILURE, .text = OWN_REASON, .reason = QUORUM_FULL_TEXT,
 		.advice = "Free disk space on the host of {member}."},
-	[HTTP_PROBLEM_DAMAGE] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_DAMAGE_TEXT,
+	[PGQ_PROBLEM_DAMAGE] = {PGQ_FAILURE, .text = OWN_REASON, .reason = QUORUM_DAMAGE_TEXT,
 		.advice = "If a file is missing, restore it. Otherwise, once another member leads, " CLONE_ADVICE,
 		.command = "pg_quorum " PGQ_RECLONE_COMMAND, .on_member = true},
-	[HTTP_PROBLEM_PAGES_AHEAD] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_PAGES_AHEAD_TEXT,
+	[PGQ_PROBLEM_PAGES_AHEAD] = {PGQ_FAILURE, .text = OWN_REASON, .reason = PGQ_PAGES_AHEAD_TEXT,
 		.advice = "Start an undamaged voter, which then takes over. If there is none, see \"Voters have lost WAL\" in the manual."},
-	[HTTP_PROBLEM_KEPT_COMMITS] = {HTTP_FAILURE, .text = "{member} {detail}",
+	[PGQ_PROBLEM_KEPT_COMMITS] = {PGQ_FAILURE, .text = "{member} {detail}",
 		.reason = PGQ_KEPT_COMMITS_TEXT,
 		.advice = "Another member has lost them. To keep them instead of the leader's later commits, stop the other servers, and run \"pg_quorum force\" for this member. "
 		"To give them up, first copy the rows that you need, and then " CLONE_ADVICE,
 		.command = "pg_quorum " PGQ_RECLONE_COMMAND, .on_member = true},
-	[HTTP_PROBLEM_COLLATION] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_COLLATION_TEXT,
+	[PGQ_PROBLEM_COLLATION] = {PGQ_FAILURE, .text = OWN_REASON, .reason = QUORUM_COLLATION_TEXT,
 		.advice = "Install the matching library, or rebuild the indexes. For the steps, run:",
 		.command = "pg_quorum check"},
-	[HTTP_PROBLEM_LIMIT] = {HTTP_FAILURE, .text = OWN_REASON, .reason = QUORUM_LIMIT_TEXT},
-	[HTTP_PROBLEM_UNFOLLOWABLE] = {HTTP_FAILURE, .text = OWN_REASON,
+	[PGQ_PROBLEM_LIMIT] = {PGQ_FAILURE, .text = OWN_REASON, .reason = QUORUM_LIMIT_TEXT},
+	[PGQ_PROBLEM_UNFOLLOWABLE] = {PGQ_FAILURE, .text = OWN_REASON,
 		.reason = PGQ_UNFOLLOWABLE_TEXT},
-	[HTTP_PROBLEM_LOST_SLOT] = {HTTP_FAILURE, .text = OWN_REASON, .reason = PGQ_LOST_SLOT_TEXT,
+	[PGQ_PROBLEM_LOST_SLOT] = {PGQ_FAILURE, .text = OWN_REASON, .reason = PGQ_LOST_SLOT_TEXT,
 		.advice = "Create the slot again and resynchronize its consumer, or run on the leader:",
 		.command = "SELECT quorum.forget_lost_slot('NAME')", .is_sql = true},
-	[HTTP_PROBLEM_NO_WORKER_SLOT_BY_OPTION] = {HTTP_WARNING, .text = OWN_REASON,
+	[PGQ_PROBLEM_NO_WORKER_SLOT_BY_OPTION] = {PGQ_WARNING, .text = OWN_REASON,
 		.reason = PGQ_NO_WORKER_SLOT_TEXT PGQ_ON_COMMAND_LINE_TEXT,
 		.advice = "On the command line of each server, raise the setting to 8 more than the server needs without pg_quorum. "
 		"Then stop and start the servers one at a time, the leader last."},
-	[HTTP_PROBLEM_NO_WORKER_SLOT] = {HTTP_WARNING, .text = OWN_REASON,
+	[PGQ_PROBLEM_NO_WORKER_SLOT] = {PGQ_WARNING, .text = OWN_REASON,
 		.reason = PGQ_NO_WORKER_SLOT_TEXT,
 		.advice = "Raise the setting to 8 more than the server needs without pg_quorum. A rolling restart needs a slot too, "
 		"so restart the servers yourself, the leader last, after this command:",
 		.command = "pg_quorum settings max_worker_processes=NUMBER --no-restart"},
-	[HTTP_PROBLEM_FSYNC_OFF] = OWN_OBSTACLE(QUORUM_FSYNC_TEXT),
-	[HTTP_PROBLEM_HUNG] = OWN_OBSTACLE(QUORUM_HUNG_TEXT),
-	[HTTP_PROBLEM_SMART_STOP] = OWN_OBSTACLE(QUORUM_SMART_STOP_TEXT),
-	[HTTP_PROBLEM_UNFIT_HISTORY] = OWN_OBSTACLE(QUORUM_HISTORY_TEXT),
-	[HTTP_PROBLEM_TOO_MANY_TERMS] = OWN_OBSTACLE(QUORUM_TERMS_TEXT),
-	[HTTP_PROBLEM_ADDRESS_MISMATCH] = {HTTP_NOTE, .text = OWN_REASON,
+	[PGQ_PROBLEM_FSYNC_OFF] = OWN_OBSTACLE(QUORUM_FSYNC_TEXT),
+	[PGQ_PROBLEM_HUNG] = OWN_OBSTACLE(QUORUM_HUNG_TEXT),
+	[PGQ_PROBLEM_SMART_STOP] = OWN_OBSTACLE(QUORUM_SMART_STOP_TEXT),
+	[PGQ_PROBLEM_UNFIT_HISTORY] = OWN_OBSTACLE(QUORUM_HISTORY_TEXT),
+	[PGQ_PROBLEM_TOO_MANY_TERMS] = OWN_OBSTACLE(QUORUM_TERMS_TEXT),
+	[PGQ_PROBLEM_ADDRESS_MISMATCH] = {PGQ_NOTE, .text = OWN_REASON,
 		.reason = PGQ_ADDRESS_MISMATCH_TEXT},
-	[HTTP_PROBLEM_ARCHIVE_READ] = {HTTP_NOTE, .text = "{member} {detail}", .reason = PGQ_ARCHIVE_READ_TEXT},
-	[HTTP_PROBLEM_CANNOT_FOLLOW] = PROBE_FAILURE(HTTP_FAILURE, "could not follow the next leader"),
-	[HTTP_PROBLEM_CANNOT_RESTART] = PROBE_FAILURE(HTTP_FAILURE, "could not be restarted"),
-	[HTTP_PROBLEM_CANNOT_REWIND] = PROBE_FAILURE(HTTP_WARNING, "could not be rewound"),
-	[HTTP_PROBLEM_CANNOT_CLONE] = PROBE_FAILURE(HTTP_WARNING, "could not be cloned"),
-	[HTTP_PROBLEM_NO_CLONE_SOURCE] = PROBE_FAILURE(HTTP_FAILURE, "no member could be cloned from it"),
+	[PGQ_PROBLEM_ARCHIVE_READ] = {PGQ_NOTE, .text = "{member} {detail}", .reason = PGQ_ARCHIVE_READ_TEXT},
+	[PGQ_PROBLEM_CANNOT_FOLLOW] = PROBE_FAILURE(PGQ_FAILURE, "could not follow the next leader"),
+	[PGQ_PROBLEM_CANNOT_RESTART] = PROBE_FAILURE(PGQ_FAILURE, "could not be restarted"),
+	[PGQ_PROBLEM_CANNOT_REWIND] = PROBE_FAILURE(PGQ_WARNING, "could not be rewound"),
+	[PGQ_PROBLEM_CANNOT_CLONE] = PROBE_FAILURE(PGQ_WARNING, "could not be cloned"),
+	[PGQ_PROBLEM_NO_CLONE_SOURCE] = PROBE_FAILURE(PGQ_FAILURE, "no member could be cloned from it"),
 
-	[HTTP_PROBLEM_PAUSED] = {HTTP_WARNING, .text = "automatic failover is paused until {detail}",
+	[PGQ_PROBLEM_PAUSED] = {PGQ_WARNING, .text = "automatic failover is paused until {detail}",
 		.reason = QUORUM_PAUSED_TEXT, .advice = "To end the pause, run:", .command = "pg_quorum resume"},
-	[HTTP_PROBLEM_ONE_VOTER] = {HTTP_WARNING, .text = "no failover is possible with one voter: add two"},
-	[HTTP_PROBLEM_TWO_VOTERS] = {HTTP_WARNING,
+	[PGQ_PROBLEM_ONE_VOTER] = {PGQ_WARNING, .text = "no failover is possible with one voter: add two"},
+	[PGQ_PROBLEM_TWO_VOTERS] = {PGQ_WARNING,
 		.text = "no failover is possible with two voters: add a third voter or a witness"},
-	[HTTP_PROBLEM_NO_SPARE_VOTER] = {HTTP_FAILURE,
+	[PGQ_PROBLEM_NO_SPARE_VOTER] = {PGQ_FAILURE,
 		.text = "if one more of the {detail} reachable voters fails, the cluster stops accepting writes",
 		.advice = "Start the missing voters, or repair the network between them."},
-	[HTTP_PROBLEM_NO_SUCCESSOR] = {HTTP_FAILURE, .text = "if {member} fails, no other member can become the leader",
+	[PGQ_PROBLEM_NO_SUCCESSOR] = {PGQ_FAILURE, .text = "if {member} fails, no other member can become the leader",
 		.advice = "Correct the problems of the other voters, or repair the network between them."},
-	[HTTP_PROBLEM_DEGRADED_SUCCESSOR] = {HTTP_WARNING, .text = "if {member} fails, {detail}",
+	[PGQ_PROBLEM_DEGRADED_SUCCESSOR] = {PGQ_WARNING, .text = "if {member} fails, {detail}",
 		.advice = "For details, run:", .command = "pg_quorum check"},
-	[HTTP_PROBLEM_FATAL_ZONE] = {HTTP_WARNING, .text = "the loss of zone \"{detail}\" would stop the cluster now",
+	[PGQ_PROBLEM_FATAL_ZONE] = {PGQ_WARNING, .text = "the loss of zone \"{detail}\" would stop the cluster now",
 		.advice = "Start the missing members of the other zones, or add a member or a witness there."},
-	[HTTP_PROBLEM_MANUAL_FAILOVER] = {HTTP_NOTE, .text = "automatic failover is off",
+	[PGQ_PROBLEM_MANUAL_FAILOVER] = {PGQ_NOTE, .text = "automatic failover is off",
 		.advice = "If the leader fails, no other member takes over until an operator asks for it."},
-	[HTTP_PROBLEM_OTHER_RELEASE] = {HTTP_NOTE,
+	[PGQ_PROBLEM_OTHER_RELEASE] = {PGQ_NOTE,
 		.text = "another release than that of this command runs on {detail}",
 		.advice = "Install the same release on all hosts, and restart the members and witnesses that do not run it."},
-	[HTTP_PROBLEM_STANDBY_CLUSTER] = {HTTP_NOTE,
+	[PGQ_PROBLEM_STANDBY_CLUSTER] = {PGQ_NOTE,
 		.text = "this cluster is read-only because of a major upgrade: it replicates from another cluster, which accepts the writes",
 		.reason = PGQ_STANDBY_CLUSTER_TEXT,
 		.advice = "If all servers of the other cluster are permanently lost, give up the commits that have not arrived here. Run on the host of {member}:",
 		.command = "pg_quorum upgrade --lost", .on_member = true},
 
-	[HTTP_PROBLEM_REMOVED] = {HTTP_FAILURE, .text = "{member} " PGQ_REMOVED_TEXT,
+	[PGQ_PROBLEM_REMOVED] = {PGQ_FAILURE, .text = "{member} " PGQ_REMOVED_TEXT,
 		.reason = "*" PGQ_REMOVED_TEXT,
 		.advice = "Query one of the remaining members. Stop this server, or join it to the cluster again."},
-	[HTTP_PROBLEM_AWAITS_FAILOVER] = {HTTP_FAILURE, .text = "{detail}",
+	[PGQ_PROBLEM_AWAITS_FAILOVER] = {PGQ_FAILURE, .text = "{detail}",
 		.reason = QUORUM_MANUAL_TEXT,
 		.advice = "To elect another leader, run:", .command = "pg_quorum failover"},
-	[HTTP_PROBLEM_TOO_FEW_VOTERS] = {HTTP_FAILURE, .text = "{detail}",
+	[PGQ_PROBLEM_TOO_FEW_VOTERS] = {PGQ_FAILURE, .text = "{detail}",
 		.reason = "*" PGQ_TOO_FEW_VOTERS_TEXT},
-	[HTTP_PROBLEM_NONE_IN_SYNC] = {HTTP_FAILURE,
+	[PGQ_PROBLEM_NONE_IN_SYNC] = {PGQ_FAILURE,
 		.text = "no reachable member can become the leader, because they may lack commits that {member} has acknowledged",
 		.advice = "Start {member}. If it is permanently lost, see \"Disaster recovery\" in the manual."},
-	[HTTP_PROBLEM_NO_LEADER] = {HTTP_FAILURE, .text = "{detail}"},
-	[HTTP_PROBLEM_ISOLATED] = {HTTP_FAILURE,
+	[PGQ_PROBLEM_NO_LEADER] = {PGQ_FAILURE, .text = "{detail}"},
+	[PGQ_PROBLEM_ISOLATED] = {PGQ_FAILURE,
 		.text = "{member} may be cut off: the voters that it cannot reach could have a leader",
 		.advice = "Run \"pg_quorum status -D DIRECTORY\" on their hosts. If these are down and will not return, see \"Disaster recovery\" in the manual."},
-	[HTTP_PROBLEM_MAJORITY_LOST] = {HTTP_FAILURE,
+	[PGQ_PROBLEM_MAJORITY_LOST] = {PGQ_FAILURE,
 		.text = "if the unreachable voters are permanently lost, {member} can be forced to become the leader; {detail}",
 		.advice = "Run on the host of {member}:",
 		.command = "pg_quorum force {member}", .on_member = true},
-	[HTTP_PROBLEM_WAL_LOST] = {HTTP_FAILURE, .reason = "*" PGQ_WAL_LOST_TEXT,
+	[PGQ_PROBLEM_WAL_LOST] = {PGQ_FAILURE, .reason = "*" PGQ_WAL_LOST_TEXT,
 		.text = "if no other voter can be started, {member} can be forced to become the leader; {detail}",
 		.advice = "Run on the host of {member}:",
 		.command = "pg_quorum force {member}", .on_member = true},
-	[HTTP_PROBLEM_SITE_LOST] = {HTTP_FAILURE, .text = "{detail}",
+	[PGQ_PROBLEM_SITE_LOST] = {PGQ_FAILURE, .text = "{detail}",
 		.advice = "Commits that have not reached that site will be lost. Run on the host of {member}:",
 		.command = "pg_quorum takeover --site={argument}", .on_member = true},
-	[HTTP_PROBLEM_NO_BEST_COPY] = {HTTP_FAILURE,
+	[PGQ_PROBLEM_NO_BEST_COPY] = {PGQ_FAILURE,
 		.text = "if no other voter can be started, you must choose a leader, but none of the following is known to have the best copy",
 		.advice = "See \"Disaster recovery\" in the manual. On the host of the member that you choose, run \"pg_quorum force NAME -D DIRECTORY\"."},
-	[HTTP_PROBLEM_COPY] = {HTTP_FAILURE, .text = "{member} {detail}"},
+	[PGQ_PROBLEM_COPY] = {PGQ_FAILURE, .text = "{member} {detail}"},
 };
 
 /* Append up to "length" bytes of text to a string, as far as they fit. */
@@ -202,7 +202,7 @@ append(char *buffer, size_t size, const char *text, size_t length)
  * its braces is omitted if the value is NULL.
  */
 static void
-expand(const char *text, const HttpProblem *problem, const char *detail, char *buffer, size_t size)
+expand(const char *text, const PgqProblem *problem, const char *detail, char *buffer, size_t size)
 {
 	buffer[0] = '\0';
 	for (const char *open; (open = strchr(text, '{')) != NULL; text = strchr(open, '}') + 1)
@@ -226,54 +226,54 @@ expand(const char *text, const HttpProblem *problem, const char *detail, char *b
  * Fill in a problem.  "member" and "detail" may be NULL; "member" is not copied.
  */
 void
-http_problem_init(HttpProblem *problem, HttpProblemKind kind, const char *member,
-				  const char *detail)
+pgq_problem_init(PgqProblem *problem, PgqProblemKind kind, const char *member,
+				 const char *detail)
 {
 	problem->kind = kind;
-	problem->type = &http_problem_types[kind];
+	problem->type = &pgq_problem_types[kind];
 	problem->member = member;
 	problem->argument[0] = '\0';
 	expand(problem->type->text, problem, detail, problem->text, sizeof(problem->text));
 }
 
 /*
- * Convert the reason in a member's quorum.status, which may be NULL.  Returns HTTP_PROBLEM_OTHER if
+ * Convert the reason in a member's quorum.status, which may be NULL.  Returns PGQ_PROBLEM_OTHER if
  * it has no kind of its own.
  */
-HttpProblemKind
-http_problem_kind_of_reason(const char *reason)
+PgqProblemKind
+pgq_problem_kind_of_reason(const char *reason)
 {
-	for (int kind = 0; kind < HTTP_PROBLEM_KIND_COUNT && reason != NULL; kind++)
+	for (int kind = 0; kind < PGQ_PROBLEM_KIND_COUNT && reason != NULL; kind++)
 	{
-		const char *words = http_problem_types[kind].reason;
+		const char *words = pgq_problem_types[kind].reason;
 
 		if (words != NULL && (words[0] == '*' ? strstr(reason, words + 1) != NULL :
 							  strncmp(reason, words, strlen(words)) == 0))
-			return (HttpProblemKind) kind;
+			return (PgqProblemKind) kind;
 	}
-	return HTTP_PROBLEM_OTHER;
+	return PGQ_PROBLEM_OTHER;
 }
 
 /*
  * Return true if any member whose status reason has this kind degrades the cluster.
  */
 bool
-http_problem_degrades_member(HttpProblemKind kind)
+pgq_problem_degrades_member(PgqProblemKind kind)
 {
-	return kind > HTTP_PROBLEM_OTHER && kind < HTTP_PROBLEM_PAUSED &&
-		http_problem_types[kind].severity != HTTP_NOTE;
+	return kind > PGQ_PROBLEM_OTHER && kind < PGQ_PROBLEM_PAUSED &&
+		pgq_problem_types[kind].severity != PGQ_NOTE;
 }
 
 /*
- * Write the advice for a problem to "buffer" (HTTP_PROBLEM_SIZE bytes), and return it.  Returns NULL
+ * Write the advice for a problem to "buffer" (PGQ_PROBLEM_SIZE bytes), and return it.  Returns NULL
  * if there is none.
  */
 const char *
-http_problem_advice(const HttpProblem *problem, char *buffer)
+pgq_problem_advice(const PgqProblem *problem, char *buffer)
 {
 	if (problem->type->advice == NULL)
 		return NULL;
-	expand(problem->type->advice, problem, NULL, buffer, HTTP_PROBLEM_SIZE);
+	expand(problem->type->advice, problem, NULL, buffer, PGQ_PROBLEM_SIZE);
 	return buffer;
 }
 
@@ -282,7 +282,7 @@ http_problem_advice(const HttpProblem *problem, char *buffer)
  * "directory" is NULL, a command line gets it as its option -D, quoted for the shell.
  */
 const char *
-http_problem_command(const HttpProblem *problem, const char *directory, char *buffer, size_t size)
+pgq_problem_command(const PgqProblem *problem, const char *directory, char *buffer, size_t size)
 {
 	bool		quoted;
 
@@ -300,20 +300,20 @@ http_problem_command(const HttpProblem *problem, const char *directory, char *bu
 }
 
 /*
- * Write the advice and the command for a problem to "buffer" (HTTP_HINT_SIZE bytes), as the member
+ * Write the advice and the command for a problem to "buffer" (PGQ_HINT_SIZE bytes), as the member
  * "self" with this data directory reports them.  Returns false if there is no advice.
  */
 bool
-http_problem_hint(const HttpProblem *problem, const char *self, const char *directory, char *buffer)
+pgq_problem_hint(const PgqProblem *problem, const char *self, const char *directory, char *buffer)
 {
 	bool		is_for_other_host = problem->type->on_member && problem->member != NULL &&
 		strcmp(problem->member, self) != 0;
 
-	if (http_problem_advice(problem, buffer) == NULL)
+	if (pgq_problem_advice(problem, buffer) == NULL)
 		return false;
 	if (problem->type->command != NULL)
-		append(buffer, HTTP_HINT_SIZE, " ", 1);
-	(void) http_problem_command(problem, is_for_other_host ? "DIRECTORY" : directory,
-								buffer + strlen(buffer), HTTP_HINT_SIZE - strlen(buffer));
+		append(buffer, PGQ_HINT_SIZE, " ", 1);
+	(void) pgq_problem_command(problem, is_for_other_host ? "DIRECTORY" : directory,
+							   buffer + strlen(buffer), PGQ_HINT_SIZE - strlen(buffer));
 	return true;
 }
