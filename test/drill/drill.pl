@@ -8,6 +8,7 @@
 #
 # usage: drill.pl --bindir DIR [--root DIR] --writer FILE [--fault kill|killall|freeze|partition|power|switchover|restart|all|behind|hang]
 #                 [--rounds N] [--nodes N] [--witness] [--load pgbench|bulk|open] [--fsync-ms N --shim FILE] [--clients N] [--draw SEED] [--keep]
+#                 [--rtt 'MS ...' --relay FILE [--jitter MS] [--loss PERCENT]]
 # exit status: 0 nothing lost and every member whole after each round, else 1.
 use strict;
 use warnings;
@@ -19,6 +20,7 @@ use QuorumNet;
 use QuorumNodes;
 use ServerTime;
 use Writers;
+use File::Spec ();
 use Getopt::Long ();
 use List::Util qw(max min sum0);
 use POSIX ();
@@ -38,8 +40,10 @@ my @all = qw(kill killall freeze partition power switchover restart);
 my @more = qw(behind hang);    # of the leader only, and not in all
 my %option = (fault => 'kill', rounds => 3, nodes => 0, load => '', 'fsync-ms' => 0, clients => 1, encrypt => 1);
 my $usage = "usage: drill.pl --bindir DIR [--root DIR] --writer FILE [--fault " . join('|', @all, 'all', @more) .
-  "] [--rounds N] [--nodes N] [--witness] [--load pgbench|bulk|open] [--fsync-ms N --shim FILE] [--clients N] [--draw SEED] [--encrypt 0|1] [--keep]\n";
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'writer=s', 'fault=s', 'rounds=i', 'nodes=i', 'witness', 'load=s', 'fsync-ms=i', 'shim=s', 'clients=i', 'draw=i', 'encrypt=i', 'keep')
+  "] [--rounds N] [--nodes N] [--witness] [--load pgbench|bulk|open] [--fsync-ms N --shim FILE] [--clients N] [--draw SEED] [--encrypt 0|1] [--keep]" .
+  " [--rtt 'MS ...' --relay FILE [--jitter MS] [--loss PERCENT]]\n";
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'root=s', 'writer=s', 'fault=s', 'rounds=i', 'nodes=i', 'witness', 'load=s', 'fsync-ms=i', 'shim=s', 'clients=i', 'draw=i', 'encrypt=i', 'keep',
+	'rtt=s', 'relay=s', 'jitter=i', 'loss=f')
   or die $usage;
 $QuorumNodes::encrypt = $option{encrypt};
 grep { $_ eq $option{fault} } @all, 'all', @more or die "FAULT is one of @all, all, @more, not $option{fault}\n";
@@ -58,10 +62,11 @@ srand $option{draw} if defined $option{draw};
 # With a witness the loss of a follower is a fault, too: commits wait for it until it is left out.
 my @faults = $option{fault} eq 'all' ? @all : ($option{fault});
 @faults = map { $_ =~ /^(switchover|restart|behind|hang)$/ ? ($_) : ("$_ of a follower", $_) } @faults if $option{witness} && !defined $option{draw};
-if (grep { /^(?:partition|power)/ } @faults)
+if ($option{rtt} || grep { /^(?:partition|power)/ } @faults)
 {
 	if (defined(my $why = QuorumNet::missing()))
 	{
+		die "RTT needs network namespaces: $why\n" if $option{rtt};
 		print "skipped: FAULT=partition and power: $why\n";
 		exit 0 if $option{fault} =~ /^(?:partition|power)$/;
 		@faults = grep { !/^(?:partition|power)/ } @faults;
@@ -69,7 +74,7 @@ if (grep { /^(?:partition|power)/ } @faults)
 	else
 	{
 		QuorumNet::enter(@arguments);
-		QuorumNodes::use_network($option{nodes} + ($option{witness} ? 1 : 0));
+		QuorumNodes::use_network($option{nodes} + ($option{witness} ? 1 : 0), $option{rtt} ? (File::Spec->rel2abs($option{relay}), 1) : ());
 	}
 }
 
@@ -89,8 +94,9 @@ my ($workspace, $writer_program, @copies) = QuorumNodes::open_workspace('drill',
 $option{bindir} = shift(@copies) . $option{bindir} if defined $option{root};
 my ($shim) = @copies;
 
-# How long a client waits for an answer, in milliseconds: slow disks are no outage, nor is a crowd.
+# How long a client waits for an answer, in milliseconds: slow disks are no outage, nor is a crowd or a long link.
 my $patience = 100 + 5 * $option{'fsync-ms'} + ($option{load} =~ /^(?:bulk|open)$/ ? 900 : 0) + ($option{clients} > 1 ? 29_900 : 0);
+$patience += QuorumNet::commit_ms(@option{qw(rtt jitter loss)});
 my $keep_workspace = 1;
 $SIG{$_} = sub { $keep_workspace = 0; print "\ninterrupted\n"; exit 130 } for qw(INT TERM HUP);
 my $parent = getppid();
@@ -478,6 +484,7 @@ sub make_cluster
 	$cluster->query($first, 'GRANT INSERT ON drill TO app');
 	start_load($first) if $option{load} =~ /^(?:pgbench|open)$/;
 	$bulk_pid = $cluster->start_bulk($bulk) if $option{load} eq 'bulk';
+	QuorumNodes::network()->spread(@option{qw(rtt jitter loss)}) if $option{rtt};
 	start_writers();
 	$writers->leave(0, 0);
 	wait_for(60, 'every client writes', sub { @acks >= ($patience > 100 ? 5 : $rate / 2) && $writers->back });

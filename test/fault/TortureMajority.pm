@@ -16,6 +16,7 @@ use QuorumNodes;
 my $lease = 2;    # seconds; as in TortureNemesis.pm
 my $look_every = 0.1;    # seconds between availability checks
 my $syncs = 20;    # sequential fsyncs in an election and a promotion
+my %round_trips = (failover => 15, copy => 175);    # in series, until a commit; and for a rewind or clone
 my $copied = 20;    # assumed speed of a rewind or clone, in MB/s
 my $boots = 3;    # seconds allowed for a server start
 my $half = 15;    # seconds to replace a leader that sends heartbeats but no WAL (G2)
@@ -27,7 +28,7 @@ my $forbids = qr/^(fsync|full_page_writes)$/;    # a server with these turned of
 #
 # Detecting the leader's failure takes one lease.  It takes four if the faulty leader still sends heartbeats
 # ("speaks"; G2, G4), and $half seconds if only its WAL is blocked ("half").  The limit adds:
-# - one second and $syncs fsyncs for the election and the promotion;
+# - one second, $syncs fsyncs and the round trips for the election and the promotion;
 # - the writer's response timeout ("patience");
 # - if a member has only just recovered ("fresh"), a lease, and "copy" seconds each for a rewind and a clone;
 # - with a witness, two leases to remove a member from the sync set (Y4).
@@ -36,6 +37,7 @@ sub bound
 	my (%run) = @_;
 	return ($run{half} ? $half : $run{speaks} ? 4 * $lease : $lease) + 1 +
 	  $syncs * $run{fsync} +
+	  $round_trips{failover} * ($run{round_trip} // 0) +
 	  $run{patience} +
 	  ($run{fresh} ? $lease + 2 * $run{copy} : 0) +
 	  ($run{witness} ? 2 * $lease : 0);
@@ -47,7 +49,7 @@ sub bound
 #   hosts       for each: name, number, hurt (time of its last fault), speaks (its worker runs),
 #               data (it is not a witness), behind (it may lack acknowledged commits)
 #   cut         { "number number" => time at which that link was last broken }
-#   fsync, patience, copy: see bound()
+#   fsync, round_trip, patience, copy: see bound()
 sub outage
 {
 	my (%run) = @_;
@@ -88,8 +90,8 @@ sub can_serve
 
 # ---- Observing the cluster --------------------------------------------------------------------
 
-# Start the availability check.  $files lists the writers' output files; %disks has fsync and patience for
-# bound().
+# Start the availability check.  $files lists the writers' output files; %disks has fsync, round_trip and
+# patience for bound().
 sub watch_writes
 {
 	my ($self, $files, %disks) = @_;
@@ -156,7 +158,7 @@ sub look_at_size
 	$self->{size_at} = time() + $size_every;
 	my ($status, $text) = QuorumNodes::run('du', '-sm', grep { -d } map { $_->{dir} } $self->{cluster}->nodes);
 	my $megabytes = max(0, $text =~ /^(\d+)\t/mg);
-	$self->{disks}{copy} = $boots + $megabytes / $copied;
+	$self->{disks}{copy} = $boots + $megabytes / $copied + $round_trips{copy} * $self->{disks}{round_trip};
 	return;
 }
 

@@ -9,7 +9,8 @@
 #
 # usage: torture.pl --bindir DIR --client FILE --writer FILE --relay FILE --shim FILE [--minutes N] [--seed N] [--nodes N]
 #		[--witness] [--clients N] [--pace] [--load bulk] [--fsync-ms N] [--faults NAMES] [--archive] [--keep]
-#		[--subscription quorum|local|async]
+#		[--subscription quorum|local|async] [--rtt 'MS ...' [--jitter MS] [--loss PERCENT]]
+#	--rtt: the hosts are far apart (QuorumNet::spread)
 #	--subscription: how the cluster's subscription commits (TortureSubscription.pm)
 #	--archive: with archive_mode = on
 #	--pace: most of the time goes into changes of leader
@@ -40,9 +41,9 @@ my @arguments = @ARGV;
 my %option = (minutes => 1, seed => int(time() * 1000) % 1_000_000, clients => 4, load => '', 'fsync-ms' => 0,
 	subscription => 'quorum');
 Getopt::Long::GetOptions(\%option, 'bindir=s', 'client=s', 'writer=s', 'relay=s', 'shim=s', 'minutes=f', 'seed=i', 'nodes=i', 'witness',
-	'clients=i', 'pace', 'load=s', 'fsync-ms=i', 'faults=s', 'archive', 'keep', 'subscription=s')
+	'clients=i', 'pace', 'load=s', 'fsync-ms=i', 'faults=s', 'archive', 'keep', 'subscription=s', 'rtt=s', 'jitter=i', 'loss=f')
   or die "usage: torture.pl --bindir DIR --client FILE --writer FILE --relay FILE --shim FILE [--minutes N] [--seed N] [--nodes N] [--witness] [--clients N]"
-  . " [--pace] [--load bulk] [--fsync-ms N] [--faults NAMES] [--archive] [--keep] [--subscription MODE]\n";
+  . " [--pace] [--load bulk] [--fsync-ms N] [--faults NAMES] [--archive] [--keep] [--subscription MODE] [--rtt 'MS ...' [--jitter MS] [--loss PERCENT]]\n";
 $option{load} eq '' || $option{load} eq 'bulk' or die "LOAD is bulk or nothing, not $option{load}\n";
 $option{nodes} //= $option{witness} ? 2 : 3;
 
@@ -143,10 +144,11 @@ sub run_client
 # quickly, and so finds a new leader.  The second one waits, and so sees the commits of a leader on a slow network.
 sub start_writer
 {
-	my $patience = 0.1 + 5 * $option{'fsync-ms'} / 1000 + ($option{load} ? 1 : 0);
+	my $patience = 0.1 + 5 * $option{'fsync-ms'} / 1000 + ($option{load} ? 1 : 0) + QuorumNet::commit_ms(@option{qw(rtt jitter loss)}) / 1000;
 	run_client('writes', { writer => 1 }, $writer_program, addresses(), 'postgres', $writes, 1, int(1000 * $patience));
 	run_client('writes.patient', { writer => 1 }, $writer_program, addresses(), 'postgres', @patient{qw(writes first_id limit_ms)});
-	$nemesis->watch_writes(\@writer_files, fsync => $option{'fsync-ms'} / 1000, patience => $patience);
+	$nemesis->watch_writes(\@writer_files, fsync => $option{'fsync-ms'} / 1000, patience => $patience,
+		round_trip => QuorumNet::longest_round_trip(@option{qw(rtt jitter)}) / 1000);
 	return;
 }
 
@@ -175,6 +177,7 @@ sub prepare
 	$tools = Tools->start(program => "$workspace/fault/tools/attach.pl", bindir => $option{bindir}, directory => "$workspace/attached",
 		servers => [ map { +{ %$_{qw(name host port log)} } } $cluster->nodes ], sockets => $workspace, superuser => 'postgres',
 		password => 'of-the-tools', writers => \@writer_files, archive => $archive, prune => 1);
+	$cluster->network->spread(@option{qw(rtt jitter loss)}) if $option{rtt};
 	return;
 }
 
@@ -274,7 +277,7 @@ sub decide
 my $again = "make torture MINUTES=$option{minutes} SEED=$option{seed} NODES=$option{nodes}" . ($option{witness} ? ' WITNESS=1' : '') . ($option{pace} ? ' PACE=1' : '')
   . ($option{load} ? " LOAD=$option{load}" : '') . ($option{'fsync-ms'} ? " FSYNC_MS=$option{'fsync-ms'}" : '')
   . ($option{archive} ? ' ARCHIVE=1' : '') . ($option{faults} ? qq{ FAULTS="$option{faults}"} : '')
-  . " SUBSCRIPTION=$option{subscription}";
+  . join('', map { qq{ \U$_\E="$option{$_}"} } grep { $option{$_} } qw(rtt jitter loss)) . " SUBSCRIPTION=$option{subscription}";
 QuorumNodes::write_file("$workspace/again", '>', "$again\n");
 printf "torture: seed %d, %g minutes, %d servers%s, %d clients, in %s\n", $option{seed}, $option{minutes}, $option{nodes},
   $option{witness} ? ' and a witness' : '', $option{clients}, $workspace;

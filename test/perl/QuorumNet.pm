@@ -7,22 +7,22 @@
 # that is forked before the others give up their rights: it makes the namespaces, starts
 # servers in them as the unprivileged user, and sets rules of nftables in the hub, which
 # forwards every packet between two nodes.  Clients live in the hub and reach everybody.
-# With a relay (test/fault/relay.c) links can be slow, too: their packets take its way.
+# With a relay (test/fault/relay.c) links can be long or slow, too: their packets take its way.
 # A node can have a small disk of its own, which goes with the last process as well.
 package QuorumNet;
 
 use strict;
 use warnings;
 use IO::Handle ();
+use List::Util ();
 use POSIX ();
+use QuorumRelay ();
 use Time::HiRes ();
 
 # A setting of the environment says that this process is in the hub already.
 my $marker = 'QUORUM_NET_HUB';
 
 my @tools = qw(unshare nsenter setpriv ip nft);
-my $device = 'relay0';
-my $rule = 1000;          # preference of our rules of routing, and their table
 
 # Why there can be no network of namespaces here; undef when there can.
 sub missing
@@ -74,7 +74,7 @@ sub new
 		my $made = eval { $self->_make; 1 };
 		print $out $made ? "ok\n" : 'failed: ' . ($@ =~ tr/\n/ /r) . "\n";
 		$self->_serve($in, $out) if $made;
-		kill 'KILL', grep { defined } $self->{relay_pid}, @{ $self->{holders} // [] };
+		kill 'KILL', grep { defined } $self->{relayed}{pid}, @{ $self->{holders} // [] };
 		POSIX::_exit(0);
 	}
 	close $in;
@@ -152,6 +152,36 @@ sub slow
 	return $self->_ask('slow', @link);
 }
 
+# Put hosts far apart, for good: heal() does not end it.  $round_trips has the milliseconds between the first host and
+# the second, the first and the third, the second and the third, the first and the fourth, and so on.  Its last number
+# also stands for the remaining pairs, and a pair with 0 is left as it is.  See QuorumRelay::distance() for the rest.
+sub spread
+{
+	my ($self, $round_trips, $jitter, $loss, @numbers) = @_;
+	my @left = split ' ', $round_trips;
+	@numbers = 1 .. $self->{count} if !@numbers;
+	for my $second (1 .. $#numbers)
+	{
+		for my $first (0 .. $second - 1)
+		{
+			my $round_trip = @left > 1 ? shift @left : $left[0];
+			$self->_ask('distance', @numbers[ $first, $second ], $round_trip, $jitter // 0, $loss // 0) if $round_trip;
+		}
+	}
+	return;
+}
+
+# The milliseconds that a client has to allow for a commit on the links of spread(): it may wait for an earlier one, and
+# for a retransmission.
+sub commit_ms
+{
+	my ($round_trips, $jitter, $loss) = @_;
+	my $longest = longest_round_trip($round_trips, $jitter);
+	return 2 * $longest + ($loss ? 2 * ($longest + 200) : 0);
+}
+
+sub longest_round_trip { my ($round_trips, $jitter) = @_; return List::Util::max(0, split ' ', $round_trips // '') + 2 * ($jitter // 0) }
+
 # The host of a node has no power: nobody hears anything of it, not even that a connection ends.
 sub power_off
 {
@@ -216,7 +246,7 @@ sub _make
 	set_kernel('ipv6/conf/all/forwarding', 1);
 	$self->_name_hosts if @{ $self->{relay} };
 	$self->_run('nft', 'add table inet drill; add chain inet drill cut { type filter hook forward priority 0; }');
-	$self->_start_relay if @{ $self->{relay} };
+	$self->{relayed} = QuorumRelay->new(@{ $self->{relay} }) if @{ $self->{relay} };
 	$self->_heal;
 	for my $number (1 .. $self->{count})
 	{
@@ -272,31 +302,6 @@ sub _name_hosts
 	return;
 }
 
-# A packet that comes back from the relay has a sender that lives elsewhere.
-sub _start_relay
-{
-	my ($self) = @_;
-	pipe(my $read, $self->{to_relay}) or die "pipe: $!\n";
-	pipe(my $answer, my $write) or die "pipe: $!\n";
-	defined(my $pid = fork()) or die "fork: $!\n";
-	if ($pid == 0)
-	{
-		open(STDIN, '<&', $read);
-		open(STDOUT, '>&', $write);
-		close $self->{to_relay};
-		{ no warnings 'exec'; exec $self->{relay}[0], $device, $self->{relay}[1] }
-		POSIX::_exit(127);
-	}
-	close $read;
-	close $write;
-	$self->{relay_pid} = $pid;
-	$self->{to_relay}->autoflush(1);
-	die "the relay does not start\n" if (readline($answer) // '') ne "ready\n";
-	$self->_run('ip', 'link', 'set', $device, 'up');
-	set_kernel("ipv4/conf/$_/rp_filter", 0) for 'all', 'default', $device;
-	$self->_run('ip', $_, 'route', 'add', 'default', 'dev', $device, 'table', $rule) for qw(-4 -6);
-}
-
 sub _serve
 {
 	my ($self, $in, $out) = @_;
@@ -307,7 +312,7 @@ sub _serve
 	{
 		chomp $line;
 		my ($what, @words) = split /\t/, $line;
-		my $order = $what =~ /^(?:start|cut|power_off|drop|reject|firewall|throttle|drop_large|drop_everywhere|add_segment|only_family|slow|heal|mount|unmount)$/ ? $self->can("_$what") : undef;
+		my $order = $what =~ /^(?:start|cut|power_off|drop|reject|firewall|throttle|drop_large|drop_everywhere|add_segment|only_family|slow|distance|heal|mount|unmount)$/ ? $self->can("_$what") : undef;
 		my $answer = eval { $order ? $order->($self, @words) : die "no such order: $what\n" };
 		print $out defined $answer ? "$answer\n" : 'failed: ' . ($@ =~ tr/\n/ /r) . "\n";
 	}
@@ -429,14 +434,16 @@ sub _only_family
 	return 'ok';
 }
 
-sub _slow
+sub _slow { my ($self, @link) = @_; return $self->_tell_relay('slow', @link) }
+sub _distance { my ($self, @link) = @_; return $self->_tell_relay('distance', @link) }
+
+sub _tell_relay
 {
-	my ($self, $from, $to, $delay, $jitter, $kbits) = @_;
-	die "there is no relay\n" if !$self->{to_relay};
-	print { $self->{to_relay} } "$from $to $delay $jitter $kbits\n";
-	return 'ok' if $self->{slowed}{"$from $to"}++;
-	$self->_run('ip', @$_, 'lookup', $rule) for map { [ $_->[0], 'rule', 'add', 'pref', $rule, 'iif', "v$from", 'to', $_->[1] ] } [ '-4', $self->address($to) ],
-	  [ '-6', $self->address6($to) ];
+	my ($self, $what, $from, $to, @values) = @_;
+	my @hosts = map { { number => $_, interface => "v$_", addresses => [ $self->address($_), $self->address6($_) ] } } $from, $to;
+	local $SIG{CHLD} = 'DEFAULT';
+	($self->{relayed} // die "there is no relay\n")->$what(@hosts, @values);
+	1 while waitpid(-1, POSIX::WNOHANG) > 0;
 	return 'ok';
 }
 
@@ -447,13 +454,9 @@ sub _heal
 	$self->_run('nsenter', "--net=/proc/$self->{holders}[$_ - 1]/ns/net", qw(nft delete table inet power)) for splice @{ $self->{powerless} // [] };
 	$self->_run('nsenter', "--net=/proc/$_/ns/net", qw(nft delete table inet loss)) for splice @{ $self->{lossy} // [] };
 	$self->_run('nsenter', "--net=/proc/$self->{holders}[$_ - 1]/ns/net", qw(nft delete table inet firewall)) for keys %{ delete $self->{firewalls} // {} };
-	$self->_run('nft', "flush chain inet drill cut; add rule inet drill cut iifname $device accept");
-	if ($self->{to_relay})
-	{
-		print { $self->{to_relay} } "clear\n";
-		delete $self->{slowed};
-		$self->_run("while ip $_ rule del pref $rule 2>/dev/null; do :; done") for qw(-4 -6);
-	}
+	local $SIG{CHLD} = 'DEFAULT';
+	$self->{relayed}->clear if $self->{relayed};
+	$self->_run('nft', "flush chain inet drill cut; add rule inet drill cut iifname $QuorumRelay::device accept");
 	return 'ok';
 }
 

@@ -1,23 +1,25 @@
 # QuorumSites.pm
-#	  Simulate two sites as network namespaces, with a link between them that can be cut or throttled.
+#	  Simulate sites as network namespaces, with links between them that can be long, cut or throttled.
 #
-# The test and any witness run in a third namespace, which routes between the sites and still reaches both when
-# the link is cut.  A user namespace makes this possible without root.
+# The test and any witness run in another namespace, which routes between the sites and reaches each without a delay,
+# even when the links are cut.  A user namespace makes this possible without root.
 #
-# "use QuorumSites" re-executes the test in the third namespace, or skips it if namespaces are unavailable.  It
+# "use QuorumSites" re-executes the test in that namespace, or skips it if namespaces are unavailable.  It
 # must precede the PostgreSQL::Test modules, which redirect the output.
 package QuorumSites;
 
 use strict;
 use warnings;
 
+use File::Basename qw(dirname);
 use POSIX ();
+use QuorumRelay ();
 use Test::More ();
 use Time::HiRes qw(time usleep);
 
 my @network = qw(unshare --user --map-current-user --keep-caps --net);
 my @tools = qw(ip nsenter tc unshare);
-my %number = (east => 1, west => 2);
+my %number = (east => 1, west => 2, north => 3, south => 4);
 
 # Return the reason why the namespaces cannot be created on this machine, or undef if they can.
 sub missing
@@ -44,14 +46,16 @@ sub import
 
 sub _run { my (@command) = @_; system(@command) == 0 or die "failed: @command\n"; return }
 
+# Create the first $count of the sites east, west, north and south; two by default.
 sub new
 {
-	my ($class) = @_;
-	my $self = bless {}, $class;
+	my ($class, $count) = @_;
+	my $self = bless { sites => [ (sort { $number{$a} <=> $number{$b} } keys %number)[ 0 .. ($count // 2) - 1 ] ] },
+	  $class;
 	my $own = readlink '/proc/self/ns/net';
 
 	_run(qw(ip link set lo up));
-	for my $site (sort keys %number)
+	for my $site ($self->sites)
 	{
 		pipe(my $read, $self->{alive}{$site}) or die "pipe: $!\n";
 		defined(my $pid = fork()) or die "fork: $!\n";
@@ -83,12 +87,13 @@ sub new
 	return $self;
 }
 
+sub sites { my ($self) = @_; return @{ $self->{sites} } }
 sub address { my ($self, $site) = @_; return defined $site ? "10.97.$number{$site}.2" : '10.97.1.1' }
 
 # Return the command prefix that runs a program in a site's network namespace.
 sub inside { my ($self, $site) = @_; return ('nsenter', "--net=/proc/$self->{pid}{$site}/ns/net") }
 
-# Return options for QuorumCluster->new that put members at the site "east" and allow connections from both
+# Return options for QuorumCluster->new that put members at the site "east" and allow connections from all
 # sites.
 sub options
 {
@@ -111,7 +116,47 @@ sub settle
 	return;
 }
 
-# Enable or disable IP forwarding between the two sites.
+# Return a QuorumCluster with n1 at the first site, n2 at the second, and so on.  Takes the options of QuorumCluster->new.
+sub cluster
+{
+	my ($self, $name, %options) = @_;
+	my $cluster = QuorumCluster->new($name, %options, nodes => 1, $self->options($options{conf}));
+
+	for my $site (($self->sites)[ 1 .. ($options{nodes} // $self->sites) - 1 ])
+	{
+		$self->settle($cluster, $site);
+		$cluster->join_node;
+	}
+	return $cluster;
+}
+
+# Set the round trip, and optionally the jitter and the loss, between two sites.  See QuorumRelay::distance().
+sub distance
+{
+	my ($self, $one, $other, @link) = @_;
+
+	if (!$self->{relay})
+	{
+		my $program = PostgreSQL::Test::Utils::tempdir() . '/relay';
+
+		_run(qw(cc -O -D_GNU_SOURCE -o), $program, dirname(__FILE__) . '/../fault/relay.c');
+		$self->{relay} = QuorumRelay->new($program, $ENV{SEED} // 1);
+	}
+	my @hosts = map { { number => $number{$_}, interface => $_, addresses => [ $self->address($_) ] } } $one, $other;
+	return $self->{relay}->distance(@hosts, @link);
+}
+
+# The same for every pair of sites.
+sub distances
+{
+	my ($self, @link) = @_;
+	my @sites = $self->sites;
+
+	while (my $one = shift @sites) { $self->distance($one, $_, @link) for @sites }
+	return;
+}
+
+# Enable or disable IP forwarding between the sites.
 sub _forward
 {
 	my ($on) = @_;
