@@ -28,9 +28,6 @@
 
 #define LIBRARIES_SETTING	"shared_preload_libraries"
 
-/* Debian's pg_upgradecluster copies a key and a certificate only if they have these names. */
-static const char *const tls_files[] = {PGQ_DEFAULT_KEY_FILE, PGQ_DEFAULT_CERT_FILE};
-
 static bool
 uses_cluster_certificate(const Uninstall *uninstall)
 {
@@ -38,16 +35,37 @@ uses_cluster_certificate(const Uninstall *uninstall)
 		file_exists(PGQ_KEY_DIR_SERVER_PEM);
 }
 
-/* Return the part of the cluster's certificate file that belongs into tls_files[index]. */
-static const char *
-tls_file_text(size_t index)
+/* Return true if writing "text" to the file would destroy nothing. */
+static bool
+is_absent_or_equal(const char *path, const char *text)
+{
+	return !file_exists(path) || is_same_value(file_read_if_possible(path), text);
+}
+
+/*
+ * Store the cluster's certificate and its key as two files, and add their settings.  Debian's
+ * pg_upgradecluster copies them only under the default names, but the user may have such files.
+ */
+static void
+keep_cluster_certificate(const Uninstall *uninstall, Settings *settings)
 {
 	const char *text = file_read_text_if_exists(PGQ_KEY_DIR_SERVER_PEM);
 	const char *key = strstr(text, "-----BEGIN PRIVATE KEY");
+	const char *cert_file = PGQ_DEFAULT_CERT_FILE;
+	const char *key_file = PGQ_DEFAULT_KEY_FILE;
 
 	if (key == NULL)
 		pg_fatal("file \"%s\" has no private key", PGQ_KEY_DIR_SERVER_PEM);
-	return index == 0 ? key : pnstrdup(text, key - text);
+	text = pnstrdup(text, key - text);
+	while (!is_absent_or_equal(cert_file, text) || !is_absent_or_equal(key_file, key))
+	{
+		cert_file = psprintf("cluster_%s", cert_file);
+		key_file = psprintf("cluster_%s", key_file);
+	}
+	file_write_secret(resolve_in_directory(uninstall->server.directory, key_file), key);
+	file_write_secret(resolve_in_directory(uninstall->server.directory, cert_file), text);
+	settings_add(settings, "ssl_cert_file", cert_file);
+	settings_add(settings, "ssl_key_file", key_file);
 }
 
 /*
@@ -63,12 +81,6 @@ plain_config_check(const Uninstall *uninstall)
 		setting_is_on_command_line(uninstall->local, LIBRARIES_SETTING))
 		return refuse(LIBRARIES_SETTING " is set on the command line of the server",
 					  "Move the setting to postgresql.conf, and restart the server.");
-	for (size_t i = 0; i < lengthof(tls_files) && uses_cluster_certificate(uninstall); i++)
-		if (file_exists(tls_files[i]) &&
-			!is_same_value(file_read_if_possible(tls_files[i]), tls_file_text(i)))
-			return refuse("file \"%s/%s\" already exists",
-						  "Rename the file. The command needs this path to store the server's current certificate.",
-						  uninstall->server.directory, tls_files[i]);
 	return true;
 }
 
@@ -129,13 +141,7 @@ static void
 add_tls_settings(const Uninstall *uninstall, Settings *settings)
 {
 	if (uses_cluster_certificate(uninstall))
-	{
-		for (size_t i = 0; i < lengthof(tls_files); i++)
-			file_write_secret(resolve_in_directory(uninstall->server.directory, tls_files[i]),
-							  tls_file_text(i));
-		settings_add(settings, "ssl_cert_file", PGQ_DEFAULT_CERT_FILE);
-		settings_add(settings, "ssl_key_file", PGQ_DEFAULT_KEY_FILE);
-	}
+		keep_cluster_certificate(uninstall, settings);
 	if (is_same_value(uninstall_current_setting(uninstall, "ssl"), "on") &&
 		!is_same_value(server_setting(&uninstall->server, "ssl"), "on"))
 		settings_add(settings, "ssl", "on");
