@@ -90,9 +90,6 @@ refused('an object that depends on the extension is reported', 'view public.who 
 }
 refused('the leader goes last', 'standby "n2" is still a member', uninstall(1, '--yes'));
 refused('a witness is not a server', 'belongs to a witness', uninstall(5, '--yes'));
-append_to_file(directory(2) . '/server.key', 'of the user');
-refused("a user's key is not overwritten", 'server.key" already exists', uninstall(2, '--yes'));
-unlink directory(2) . '/server.key';
 refused('a confirmation is required', 'Use --yes', uninstall(2));
 my $before = file_of(2, 'postgresql.auto.conf');
 like(works('a dry run', uninstall(2, '--dry-run', '--yes')), qr/remove "n2" from the cluster/, '... prints the steps');
@@ -116,7 +113,10 @@ kill_node(6);
 
 kill_node(3);
 wait_until('n3 is unreachable', sub { ask(1, q(SELECT reachable FROM quorum.members WHERE name = 'n3')) eq 'f' });
+append_to_file(directory(4) . '/server.key', 'of the user');
 works('the delayed standby', uninstall(4, '--yes'));
+is(file_of(4, 'server.key'), 'of the user', '... keeps an unrelated key');
+is(ask(4, 'SHOW ssl_key_file'), 'cluster_server.key', '... stores its own under another name');
 is(ask(4, 'SHOW recovery_min_apply_delay'), '1h', '... keeps its delay');
 is(members(), 'n1 n2 n3 n5', '... and removes only itself');
 
@@ -207,8 +207,12 @@ like(
 	join(' ', command(@init)),
 	qr/^0 .*Patroni is not running on this host, so the primary does not hold Patroni's leader lock/s,
 	'init works again, and warns if that Patroni is stopped');
-works('a plain standby joins with its data',
-	command('join', '-D', directory(2), '--name=n2', "--address=127.0.0.1:$port{2}[1]", '--restored', "\@$token"));
+my @join = ('join', '-D', directory(2), '--name=n2', "--address=127.0.0.1:$port{2}[1]", '--restored', "\@$token");
+append_to_file(directory(2) . '/delay.conf', "recovery_min_apply_delay = '1h'\n");
+append_to_file(directory(2) . '/postgresql.conf', "include_if_exists 'delay.conf'\n");
+refused('join does not end the delay of a standby', 'would lose its delay', command(@join, '--kind=learner'));
+unlink directory(2) . '/delay.conf';
+works('a plain standby joins with its data', command(@join));
 ok(-e directory(2) . '/server.key' && ask(2, 'SHOW port') == $port{2}[0], '... and keeps its certificate and its port');
 
 # With these settings the WAL writer flushes full pages at once, but delays the last partial page until after

@@ -87,12 +87,12 @@ like(
 	'join does not take a backup for the lost member');
 like(
 	run('replace', place(3), '--restored', '--set=work_mem=invalid', 'n3'),
-	qr/^1 .*n3 is no longer a member.*again with --kind=learner/s,
+	qr/^1 .*n3 is no longer a member/s,
 	'replace removes that member, but fails later');
 like(
-	run('replace', place(3), '--restored', '--kind=learner', 'n3'),
+	run('replace', place(3), '--restored', 'n3'),
 	qr/^0 .*"n3" is now a learner/s,
-	'... and continues, with the name after the options');
+	'... and continues with the same kind, with the name after the options');
 cmp_ok(id_of('n3'), '>', $old, '... under a new ID');
 
 # An interruption just before the end leaves the marker.
@@ -103,8 +103,13 @@ is(id_of('n3'), $old, '... and keeps the member that it has added');
 
 pg_ctl(3, 'stop');
 lose(3);
+add(3, 'postgresql.auto.conf', "quorum.replay_delay = '1h'\n");
 like(
 	run('replace', 'n3', place(3), '--restored'),
+	qr/^1 .*has quorum.replay_delay set, and would lose its delay/s,
+	"replace does not end the delay of the member's own data");
+like(
+	run('replace', 'n3', place(3), '--restored', '--set=quorum.replay_delay=0'),
 	qr/^0 .*no longer a member.*"n3" is now a learner/s,
 	"replace accepts the member's own data, and inherits its kind");
 
@@ -150,7 +155,12 @@ add(1, 'nested.conf', "work_mem = 7MB\n");
 pg_ctl(1, 'stop');
 system_or_bail('pg_ctl', '-D', "$etc/1", '-l', directory(1) . '/server.log', 'start');
 leader();
-like(run('join', place(2), "--config-dir=$etc/2", '--kind=learner'), qr/^0 /, 'a join with such files');
+append_to_file("$etc/2/postgresql.conf", "include 'port.conf'\n");
+append_to_file("$etc/2/port.conf", "port = $port{2}[0]\n");
+like(
+	run('join', (grep { !/^--port/ } place(2)), "--config-dir=$etc/2", '--kind=learner'),
+	qr/^0 .*starting the server on port @{[ $port{2}[0] ]}$/ms,
+	'a join with such files takes the port from an included file of this host');
 is(renamed(2), '', '... renames none of the included ones');
 is( ask(2, q{SELECT sourcefile FROM pg_settings WHERE name = 'work_mem'}),
 	directory(2) . '/nested.conf',

@@ -93,6 +93,7 @@ extern void leader_config_print_differences(const Clone *clone);
 extern const char *leader_config_rules(const char *source);
 extern bool clone_requires_included_file(const char *directive);
 extern bool clone_config_sets(const Clone *clone, const char *name);
+extern const char *clone_host_setting(const Clone *clone, const char *name);
 
 /* ---- join_tls_files.c ---- */
 

@@ -8,7 +8,7 @@
  */
 #include "inherit_attributes.h"
 
-#include "bin/base/cli_common.h"
+#include <unistd.h>
 
 static const char *
 strdup_or_null(const char *text)
@@ -64,6 +64,66 @@ member_attributes_normalize(const Survey *survey, MemberAttributes attributes)
 	if (attributes.site != NULL && leader_site != NULL && strcmp(attributes.site, leader_site) == 0)
 		attributes.site = NULL;
 	return attributes;
+}
+
+/*
+ * Return the path of the file that has the attributes of an unfinished replacement.  The data
+ * directory must be empty for the copy, so the file is beside it, or else in the home directory.
+ */
+static char *
+attributes_file_path(const Clone *clone)
+{
+	char	   *beside = psprintf("%s.%s.replacing", clone->server.directory, clone->name);
+	char		home[MAXPGPATH];
+	char	   *in_home = get_home_path(home) ? psprintf("%s%s", home, last_dir_separator(beside)) : beside;
+
+	return file_permits(in_home, F_OK) || !file_permits(parent_directory(beside), W_OK) ?
+		in_home : beside;
+}
+
+/* Store the attributes for the next run, in case this one ends after it has removed the member. */
+void
+member_attributes_save(const MemberAttributes *attributes, const Clone *clone)
+{
+	const char *path = attributes_file_path(clone);
+	const char *set_command = member_attributes_format_set_command(attributes, clone->name);
+
+	if (file_permits(parent_directory(path), W_OK))
+		file_write_durably_or_exit(path, psprintf("%s\n%s\n%s\n%s\n", attributes->kind,
+												  attributes->site != NULL ? attributes->site : "",
+												  attributes->zone != NULL ? attributes->zone : "",
+												  attributes->preferred ? "preferred" : ""));
+	else
+		printf("after an interruption, run the command again with --kind=%s%s\n", attributes->kind,
+			   set_command != NULL ? psprintf(", and then \"%s\"", set_command) : "");
+}
+
+static const char *
+next_line_or_null(char **text)
+{
+	const char *line = strsep(text, "\n");
+
+	return line != NULL && line[0] != '\0' ? line : NULL;
+}
+
+/* Read the attributes that an earlier run has stored.  Returns false if there are none. */
+bool
+member_attributes_load(MemberAttributes *attributes, const Clone *clone)
+{
+	char	   *text = file_read_if_possible(attributes_file_path(clone));
+
+	attributes->kind = next_line_or_null(&text);
+	attributes->site = next_line_or_null(&text);
+	attributes->zone = next_line_or_null(&text);
+	attributes->preferred = next_line_or_null(&text) != NULL;
+	return attributes->kind != NULL;
+}
+
+/* Remove the file of member_attributes_save(), once the new member has its attributes. */
+void
+member_attributes_remove_file(const Clone *clone)
+{
+	(void) unlink(attributes_file_path(clone));
 }
 
 /*

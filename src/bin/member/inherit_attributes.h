@@ -6,6 +6,7 @@
 #define PGQ_INHERIT_ATTRIBUTES_H
 
 #include "bin/cluster/member_survey.h"
+#include "clone_by_basebackup.h"
 
 typedef struct MemberAttributes
 {
@@ -19,6 +20,10 @@ extern MemberAttributes member_attributes_get(const Survey *survey, const Member
 
 extern MemberAttributes member_attributes_normalize(const Survey *survey,
 													MemberAttributes attributes);
+
+extern void member_attributes_save(const MemberAttributes *attributes, const Clone *clone);
+extern bool member_attributes_load(MemberAttributes *attributes, const Clone *clone);
+extern void member_attributes_remove_file(const Clone *clone);
 
 extern const char *member_attributes_initial_kind(const MemberAttributes *attributes);
 

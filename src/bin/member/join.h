@@ -17,6 +17,8 @@ typedef struct Join
 	Token	   *token;
 	CommonOptions common;	/* how to connect to the cluster, taken from the token */
 	int			quorum_port;
+	bool		pg_port_unspecified;	/* -p was not given */
+	bool		quorum_port_unspecified;	/* --address has no port */
 	const char *kind;
 	bool		delayed;		/* --delay was given: the member will be a delayed standby */
 	const char *site;			/* --site (data center); NULL = same site as the voters */
@@ -33,7 +35,6 @@ typedef struct Join
 	bool		was_submitted;	/* this run has asked a leader to add the member */
 	bool		config_changed;	/* this run changed the clone's configuration or secret */
 	const char *replaces;		/* name of the member to remove first; NULL = none */
-	bool		replaced_removed;	/* this run has removed the member named in "replaces" */
 	MemberAttributes attributes;	/* attributes to give to the new member */
 	bool		yes;			/* --yes: remove the replaced member even if it is still running */
 

@@ -38,6 +38,9 @@
 	"quorum.http_address|quorum.serve_reads"
 #define PATH_SETTINGS "unix_socket_directories|log_directory|ssl_cert_file|ssl_key_file"
 
+/* A command line in postmaster.opts that does not rely on PGDATA. */
+#define LOCATING_OPTIONS "*\"-D*|*config?file=*"
+
 #define TRUE_VALUES		"on|true|yes|1"
 #define FALSE_VALUES	"off|false|no|0"
 
@@ -78,6 +81,7 @@ typedef struct HostConfig
 {
 	Settings	effective;
 	Settings	own;			/* neither generated nor inherited */
+	Settings	external;		/* effective, but NULL if set inside the data directory */
 	PQExpBuffer lines;			/* each "\nname value\n" that stays, even if it is overridden */
 	PQExpBuffer text;			/* the file, without the generated lines that the leader replaces */
 	bool		inherits;		/* it includes INHERITED_CONF */
@@ -210,7 +214,7 @@ leader_config_locate(Clone *clone, PGconn *conn)
 
 	/* A standby's last command line has told, unless it relied on PGDATA. */
 	if (server->config_directory != NULL || server->files[MAIN_FILE] != NULL ||
-		(recorded != NULL && matches("*\"-D*|*config?file=*", recorded)) ||
+		(recorded != NULL && matches(LOCATING_OPTIONS, recorded)) ||
 		pgq_is_local_address(PQhostaddr(conn), false))
 		return true;
 	for (int i = 0; i < CONFIG_FILES; i++)
@@ -330,6 +334,8 @@ read_host_file(const Clone *clone, const char *path, int depth, HostConfig *host
 
 			wanted = wanted != NULL ? wanted : settings_get(&leader.files, name);
 			settings_put(&host->effective, name, value);
+			settings_put(&host->external, name,
+						 path_is_prefix_of_path(clone->server.directory, path) ? NULL : value);
 			if (matches("*/" INHERITED_CONF, path))
 				continue;
 			if (sample_end == NULL || line > sample_end ||
@@ -367,6 +373,30 @@ bool
 clone_config_sets(const Clone *clone, const char *name)
 {
 	return settings_get(&read_host_config(clone, true, true)->effective, name) != NULL;
+}
+
+/*
+ * Return the value that --set or this host gives to a setting, or NULL.  The files in the data
+ * directory come from another host, unless it holds an existing standby.
+ */
+const char *
+clone_host_setting(const Clone *clone, const char *name)
+{
+	const char *directory = clone->server.directory;
+	const char *value = settings_get(&clone->extra, name);
+	const char *recorded;
+
+	if (value != NULL)
+		return value;
+	if (!clone_is_existing_standby(clone))
+		return settings_get(&read_host_config(clone, true, false)->external, name);
+
+	/* The last command line outranks the files, unless it leads to another server. */
+	recorded = file_read_text_if_exists(psprintf("%s/postmaster.opts", directory));
+	if (recorded != NULL && matches(LOCATING_OPTIONS, recorded))
+		value = setting_with_options(directory, recorded, "data_directory");
+	return value != NULL && is_same_directory(value, directory) ?
+		setting_with_options(directory, recorded, name) : server_setting(&clone->server, name);
 }
 
 /* ---- checks before the copy ---- */
