@@ -181,19 +181,21 @@ http_buf_append_html_escaped(HttpBuffer *buf, const char *value)
 }
 
 /*
- * Append a duration in the most readable unit, from milliseconds to hours.
+ * Append a duration in the most readable units, from milliseconds to hours.
  */
 void
 http_buf_append_duration(HttpBuffer *buf, int64_t us)
 {
-	if (us < 1000000)
+	int64_t		seconds = us / 1000000;
+
+	if (seconds < 1)
 		http_buf_printf(buf, "%" PRId64 " ms", (us + 500) / 1000);
-	else if (us < 120 * INT64_C(1000000))
+	else if (seconds < 120)
 		http_buf_printf(buf, "%.1f s", (double) us / 1000000);
-	else if (us < 120 * INT64_C(60000000))
-		http_buf_printf(buf, "%" PRId64 " min", us / 60000000);
+	else if (seconds < 120 * 60)
+		http_buf_printf(buf, "%" PRId64 " min %" PRId64 " s", seconds / 60, seconds % 60);
 	else
-		http_buf_printf(buf, "%" PRId64 " h", (us + INT64_C(1800000000)) / INT64_C(3600000000));
+		http_buf_printf(buf, "%" PRId64 " h %" PRId64 " min", seconds / 3600, seconds / 60 % 60);
 }
 
 /*

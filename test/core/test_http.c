@@ -454,7 +454,7 @@ test_verdict(void)
 	find(1, "error", "ways", "an error");
 	test_claim(PAGE_HAS("class=\"healthy\"", "an error", "a warning"), "what quorum.check() finds stands below the verdict");
 	snapshot.taken_at = snapshot.checked_at + INT64_C(600) * 1000000;
-	test_claim(PAGE_HAS("quorum.check() ran 10 min ago", "an error"), "... with their age, when they are old");
+	test_claim(PAGE_HAS("quorum.check() ran 10 min 0 s ago", "an error"), "... with their age, when they are old");
 	snapshot.taken_at = snapshot.checked_at;
 	snprintf(snapshot.successor_problems, sizeof(snapshot.successor_problems), "no file can be made");
 	test_claim(PAGE_HAS("class=\"degraded\"", "if a fails, b will become the leader, but cannot serve clients fully: no file"),

@@ -16,7 +16,7 @@ for my $case (
 {
 	like(join('|', command('sandbox', $case->[0], 'true')), qr/^4\|\|.*\Q$case->[1]/, "$case->[0] is rejected");
 }
-like(join('|', command(qw(drill --fault=lost-host))), qr/^4\|\|.*unknown fault/, 'only a sandbox can lose a host');
+like(join('|', command(qw(drill --fault=lost-host))), qr/^4\|\|.*only in a sandbox/, 'only a sandbox can lose a host');
 like((command(qw(sandbox --set=fsync=off true)))[2], qr/cannot run with this value of "fsync"/, 'so is fsync=off');
 my $broken = QuorumSandbox->start('--set=shared_buffers=lots');
 is($broken->finish, 1, 'a server that cannot start fails the sandbox');
@@ -49,7 +49,12 @@ is($sandbox->sql('SELECT pg_is_in_recovery()', 'target_session_attrs=standby'), 
 is((stat $directory)[2] & oct 777, oct 700, 'the directory is private');
 like($sandbox->sql('SELECT 1', 'password=wrong'), qr/password authentication failed/, 'a login needs the password');
 
-$sandbox->sql(q{SELECT quorum.drill('kill')});
+is(($sandbox->run(qw(pg_quorum drill --fault=lost-host), $_))[0], 4, "lost-host rejects $_")
+  for '--max-gap=1s', '--host=127.0.0.3';
+like(
+	join('|', $sandbox->run(qw(pg_quorum drill --fault=lost-host))),
+	qr/^0\|at \S+ m?s, lost-host of alpha: \w+ took over/,
+	'the command can request a fault');
 wait_for_health('a killed member starts again');
 is($sandbox->sql('CREATE TABLE t (); SHOW work_mem; SHOW server_encoding', $url),
 	"7MB\nUTF8", 'DATABASE_URL leads to the new leader, which has the settings');

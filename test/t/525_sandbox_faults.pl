@@ -1,9 +1,12 @@
 # Test the faults lost-reply and lost-host of "pg_quorum sandbox --drill": they must expose faulty clients, and pass
-# correct ones.  Also test the summary, and the example in drill.md.  RUNS=10 repeats the faulty clients.
+# correct ones.  Also test the summary, and the examples in drill.md.  RUNS=10 repeats the faulty clients.
 
 use QuorumTest;
 use FindBin;
+use IO::Socket::INET;
 use QuorumByCommand qw(run_it);
+use QuorumSandbox;
+use Socket qw(IPPROTO_IP IPPROTO_TCP IP_TTL TCP_USER_TIMEOUT);
 
 my $scratch = PostgreSQL::Test::Utils::tempdir();
 
@@ -82,7 +85,30 @@ like(
 	qr/^2\|\|.*skipping the fault "lost-reply", because no write has committed for 60 s.* kill of alpha/s,
 	'a drill continues if the command does not write');
 
-# ---- the manual's example ---------------------------------------------------------------------
+# ---- faults that the command requests ---------------------------------------------------------
+
+like(drill('kill', 'pg_quorum drill --fault=lost-host'), qr/^1\|\|.*without --drill/s, '--drill accepts no requests');
+
+my $sandbox = QuorumSandbox->start->ready;
+like(
+	join('|', $sandbox->run(qw(pg_quorum drill --fault=lost-reply --wait=1))),
+	qr/^1\|\|.*has not completed the fault "lost-reply"/s,
+	'without a write, a request for lost-reply fails');
+
+# The next request is served only when that one has been withdrawn.  The client sends with the highest time to live.
+my $client = IO::Socket::INET->new("127.0.0.1:$sandbox->{env}{PGPORT}") // die "connect: $!\n";
+$client->setsockopt(IPPROTO_IP, IP_TTL, 255);
+$client->setsockopt(IPPROTO_TCP, TCP_USER_TIMEOUT, 1000);
+$client->syswrite(pack 'NN', 8, 80877103) && $client->sysread(my $reply, 1) or die "SSLRequest: $!\n";
+is(($sandbox->run(qw(pg_quorum drill --fault=lost-host --wait=50)))[0], 0, '... and is withdrawn');
+$client->syswrite('x');
+vec(my $readable = '', fileno $client, 1) = 1;
+ok(select($readable, undef, undef, 30) && !$client->sysread($reply, 1) && $!{ETIMEDOUT},
+	'a lost host acknowledges nothing, whatever the time to live');
+kill 'TERM', $sandbox->{pid};
+$sandbox->finish;
+
+# ---- the manual's examples --------------------------------------------------------------------
 
 my $example = `cd '$FindBin::RealBin/../..' && sh test/deploy/pages/block.sh drill.md 'FROM orders'`;
 my $command = `cd '$FindBin::RealBin/../..' && sh test/deploy/pages/block.sh drill.md 'sh orders.sh'`;
@@ -99,5 +125,31 @@ sub run_example
 like(run_example($example), qr/^0\|\|.* lost-reply of /s, "the manual's example passes");
 like(run_example($example =~ s/ PRIMARY KEY//r =~ s/^test "(.*)" = 100$/echo "$1"\n$&/mr),
 	qr/^1\|10[1-9]\n\|/, '... and fails without its primary key');
+
+# This server opens its port only after the time at which --drill would cause its first fault.
+my $port = PostgreSQL::Test::Cluster::get_free_port();
+append_to_file("$scratch/server", "#!$^X\nmy \$port = $port;\n" . <<'END');
+use IO::Socket::INET;
+system 'psql', '-Xq', $ENV{DATABASE_URL}, '-c', 'CREATE TABLE orders (id int PRIMARY KEY); SELECT pg_sleep(4)' and die;
+my $listener = IO::Socket::INET->new(LocalAddr => "127.0.0.1:$port", Listen => 5) or die;
+while (my $client = $listener->accept)
+{
+	my ($id) = <$client> =~ m{^GET /(\d+)};
+	1 until <$client> =~ /^\s*$/;
+	1 while $id
+	  && system 'timeout', 5, 'psql', '-Xq', $ENV{DATABASE_URL}, '-c', "INSERT INTO orders VALUES ($id) ON CONFLICT DO NOTHING";
+	print $client "HTTP/1.0 200 OK\r\n\r\n";
+}
+END
+append_to_file("$scratch/place-orders", <<"END");
+for id in \$(seq 100); do curl -sf http://127.0.0.1:$port/\$id; sleep 0.1; done
+until timeout 10 psql -XAt -c 'SELECT count(*) FROM orders'; do :; done
+END
+chmod 0755, "$scratch/server", "$scratch/place-orders";
+my $slow = `cd '$FindBin::RealBin/../..' && sh test/deploy/pages/block.sh drill.md './server'`;
+like(
+	join('|', run_it(qw(pg_quorum sandbox -- sh -c), "cd '$scratch'\n" . $slow =~ s/:3000/:$port/r)),
+	qr/^0\|(?=.*^at [^\n]* lost-reply of .*^at [^\n]* lost-host of )(?=.*^100$)/ms,
+	'a script can wait for a server that starts slowly');
 
 done_testing();

@@ -38,7 +38,7 @@ typedef struct DrillFaults
 {
 	DrillFault	list[DRILL_LIST_MAX];
 	int			count;
-	bool		in_sandbox;
+	bool		needs_sandbox;	/* a fault needs the relay */
 } DrillFaults;
 
 /* What a passed drill does not prove. */
@@ -48,6 +48,11 @@ typedef struct DrillFaults
 /* ---- cmd_drill.c ---- */
 
 extern bool drill_option_set_faults(const Option *option, char *value);
+
+/* ---- drill_in_sandbox.c ---- */
+
+extern int	drill_in_sandbox_open(bool listens);
+extern bool drill_in_sandbox_request(DrillFault fault, int wait_seconds);
 
 /* ---- drill_prerequisites.c ---- */
 

@@ -159,8 +159,7 @@ cmd_sandbox(int argc, char **argv)
 {
 	static Sandbox sandbox = {
 		.members = {{.name = "alpha", .host = SANDBOX_FIRST_HOST},
-		{.name = "beta", .host = "127.0.0.3"}, {.name = "gamma", .host = "127.0.0.4"}},
-		.faults.in_sandbox = true
+		{.name = "beta", .host = "127.0.0.3"}, {.name = "gamma", .host = "127.0.0.4"}}
 	};
 	const Option options[] = {
 		{"drill", 0, required_argument | OPTION_ONLY_ONCE, drill_option_set_faults, &sandbox.faults},

@@ -1,24 +1,32 @@
 /*
  * sandbox_drill.c
- *	  Release the command of a sandbox once its database is ready, and cause the faults of --drill.
+ *	  Release the command of a sandbox once its database is ready, and cause its faults.
  *
- * Unlike "pg_quorum drill", this process writes no rows.  The user's command is the client, and
+ * These are the faults of --drill, or otherwise those that the command requests with "pg_quorum
+ * drill" (see drill_in_sandbox.c).
+ *
+ * This process writes no rows.  The user's command is the client, and
  * the times come from quorum.history.
  */
 #include "sandbox.h"
 
+#include <poll.h>
 #include <signal.h>
+#include <unistd.h>
 
 #define CALM_MS			2000	/* time for the command to work before each fault */
 #define SURVEY_POLL_MS	100
+#define LIST_INDENT		"  "
 
 /* The faults that have taken place, one on each line. */
 typedef struct FaultList
 {
 	PQExpBuffer text;
+	int64		started_at;		/* drill_now_us() at the start of the command */
 	int			count;
 	int			skipped;		/* rounds of lost-reply without a write */
 	int			connections;	/* of the command, that the faults have ended */
+	int			request;		/* socket of the current request, or -1 */
 } FaultList;
 
 /* Microseconds from the fault in term $1 until the next leader accepted writes. */
@@ -91,21 +99,22 @@ drill_is_over(const volatile SandboxProgress *progress)
 
 /*
  * If the fault needs that, have the relay cut its connections.  Returns false if the drill is over
- * first, or after a warning if no write arrives for lost-reply.
+ * or the request is withdrawn first, or after a warning if no write arrives for lost-reply.
  */
 static bool
 request_cut(volatile SandboxProgress *progress, DrillFault fault, FaultList *list)
 {
 	Retry		retry = retry_for(SANDBOX_WAIT_SECONDS * 1000, SANDBOX_POLL_MS);
+	struct pollfd withdrawn = {list->request, POLLIN, 0};
 
 	if (fault == server_fault(fault))
 		return true;
 	progress->cut_request = fault == DRILL_LOST_HOST ? SANDBOX_CUT_SILENTLY : SANDBOX_CUT_AT_COMMIT;
-	while (retry_next(&retry) && !drill_is_over(progress))
+	while (retry_next(&retry) && !drill_is_over(progress) && poll(&withdrawn, 1, 0) <= 0)
 		if (progress->is_cut)
 			return true;
 	progress->cut_request = SANDBOX_CUT_NONE;
-	if (drill_is_over(progress))
+	if (drill_is_over(progress) || withdrawn.revents != 0)
 		return false;
 	pg_log_warning("skipping the fault \"%s\", because no write has committed for %d s",
 				   drill_fault_names[fault], SANDBOX_WAIT_SECONDS);
@@ -131,7 +140,7 @@ finish_cut(volatile SandboxProgress *progress, PGconn *conn)
  */
 static bool
 cause_fault(volatile SandboxProgress *progress, const Survey *before, DrillFault fault,
-			int64 started_at, FaultList *list)
+			FaultList *list)
 {
 	PGconn	   *conn = before->leader->endpoint->conn;
 	bool		cuts = fault != server_fault(fault);
@@ -143,6 +152,8 @@ cause_fault(volatile SandboxProgress *progress, const Survey *before, DrillFault
 	/* The leader does not list a connection that is still logging in. */
 	counted = query_value(conn, connections_sql, 0, NULL, DRILL_QUERY_TIMEOUT_MS);
 	connections = Max(counted != NULL ? atoi(counted) : 0, cuts ? progress->cut_count : 0);
+	if (fault == DRILL_LOST_HOST && list->request >= 0 && connections > 0 && progress->cut_count == 0)
+		pg_log_warning("no connection falls silent, because none uses DATABASE_URL");
 	fault_at = drill_now_us();
 	if (!drill_send_fault(conn, server_fault(fault)))
 		return false;
@@ -156,8 +167,8 @@ cause_fault(volatile SandboxProgress *progress, const Survey *before, DrillFault
 	}
 	list->count++;
 	list->connections += connections;
-	appendPQExpBuffer(list->text, "  at %s, %s of %s", drill_format_duration(fault_at - started_at),
-					  drill_fault_names[fault], before->leader->name);
+	appendPQExpBuffer(list->text, LIST_INDENT "at %s, %s of %s",
+					  drill_format_duration(fault_at - list->started_at), drill_fault_names[fault], before->leader->name);
 	if (after != NULL)
 	{
 		const char *pause = query_value(after->leader->endpoint->conn, pause_sql, 1,
@@ -199,15 +210,16 @@ judge_drill(const Sandbox *sandbox, const FaultList *list)
 
 	if (sandbox->progress->command_hangs)
 		return refuse("the command hangs: it has waited for a lost host for %d s",
-					  "Give the application a query timeout, or the TCP timeouts that \"pg_quorum uri --format=libpq\" prints.",
+					  "Give the application a query timeout, or the TCP timeouts that \"pg_quorum uri --format=libpq\" prints. "
+					  "In production, HAProxy can close such connections instead (\"pg_quorum uri --format=haproxy\").",
 					  SANDBOX_HANG_SECONDS);
-	if (list->count == 0)
+	if (list->count == 0 && faults->count > 0)
 		return refuse("no fault took place while the command ran",
 					  psprintf("Let the command run longer. The first fault is due after %d s%s.", CALM_MS / 1000,
 							   faults->list[0] == DRILL_LOST_REPLY ? ", at the next write through DATABASE_URL" : ""));
 	if (rounds < faults->count)
 		pg_log_warning("the command ended before the fault \"%s\"", drill_fault_names[faults->list[rounds]]);
-	if (list->connections == 0)
+	if (list->count > 0 && list->connections == 0)
 	{
 		pg_log_warning("no fault has ended a connection of the command");
 		pg_log_warning_hint("Check that the command connects with DATABASE_URL, and stays connected.");
@@ -215,30 +227,65 @@ judge_drill(const Sandbox *sandbox, const FaultList *list)
 	return true;
 }
 
-/* Cause the faults in turn until the command ends, and list them.  Returns true on success. */
+/* Cause one fault, unless the drill is over first.  Returns false if there is no recovery. */
+static bool
+run_round(volatile SandboxProgress *progress, DrillFault fault, FaultList *list)
+{
+	Survey	   *survey;
+	bool		healthy;
+
+	if (!drill_is_over(progress) && !request_cut(progress, fault, list))
+		return true;
+	survey = await_health("recover", 0, NULL);
+	if (survey == NULL)
+		return false;
+	healthy = drill_is_over(progress) || cause_fault(progress, survey, fault, list);
+	survey_free(survey);
+	return healthy;
+}
+
+/* Wait briefly for a request of "pg_quorum drill", and serve it.  Returns like run_round(). */
+static bool
+serve_request(volatile SandboxProgress *progress, int listener, FaultList *list)
+{
+	size_t		line = list->text->len + strlen(LIST_INDENT);
+	uint8		fault;
+	Survey	   *survey;
+	bool		healthy = true;
+
+	if (poll(&(struct pollfd) {listener, POLLIN, 0}, 1, SANDBOX_POLL_MS) <= 0 ||
+		(list->request = accept(listener, NULL, NULL)) < 0)
+		return true;
+	if (recv(list->request, &fault, 1, 0) == 1 && fault < DRILL_SANDBOX_FAULTS &&
+		(survey = await_health("become healthy", 0, NULL)) != NULL)
+	{
+		survey_free(survey);
+		healthy = run_round(progress, (DrillFault) fault, list);
+	}
+	if (healthy && list->text->len > line)
+		(void) send(list->request, list->text->data + line, list->text->len - line, MSG_NOSIGNAL);
+	close(list->request);
+	return healthy;
+}
+
+/* Release the command, cause faults until it ends, and list them.  Returns true on success. */
 static bool
 repeat_faults(const Sandbox *sandbox)
 {
 	const DrillFaults *faults = &sandbox->faults;
 	volatile SandboxProgress *progress = sandbox->progress;
-	FaultList	list = {.text = createPQExpBuffer()};
-	int64		started_at = drill_now_us();
+	FaultList	list = {.text = createPQExpBuffer(), .request = -1, .started_at = drill_now_us()};
+	int			listener = faults->count == 0 ? drill_in_sandbox_open(true) : -1;
 	bool		healthy = true;
 
 	(void) signal(SIGTERM, note_termination);
+	progress->ready = true;
+	while (healthy && faults->count == 0 && !drill_is_over(progress))
+		healthy = serve_request(progress, listener, &list);
 	while (healthy && !drill_is_over(progress))
 	{
-		DrillFault	fault = faults->list[(list.count + list.skipped) % faults->count];
-		Survey	   *survey;
-
 		let_command_work(progress);
-		if (!drill_is_over(progress) && !request_cut(progress, fault, &list))
-			continue;
-		survey = await_health("recover", 0, NULL);
-		healthy = survey != NULL &&
-			(drill_is_over(progress) || cause_fault(progress, survey, fault, started_at, &list));
-		if (survey != NULL)
-			survey_free(survey);
+		healthy = run_round(progress, faults->list[(list.count + list.skipped) % faults->count], &list);
 	}
 	progress->cut_request = SANDBOX_CUT_NONE;
 	if (list.count > 0)
@@ -295,6 +342,5 @@ sandbox_drill_run(const Sandbox *sandbox)
 		 !drill_check_prerequisites(survey, faults, sandbox->faults.count)))
 		return false;
 	survey_free(survey);
-	sandbox->progress->ready = true;
-	return sandbox->faults.count == 0 || repeat_faults(sandbox);
+	return repeat_faults(sandbox);
 }

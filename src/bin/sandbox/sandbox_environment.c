@@ -48,10 +48,8 @@ sandbox_environment_set(const Sandbox *sandbox)
 		unsetenv(foreign[i]);
 
 	/* A client that bypassed the relay would escape the faults that the relay causes. */
-	for (int i = 0; i < sandbox->faults.count; i++)
+	if (sandbox->faults.needs_sandbox)
 	{
-		if (sandbox->faults.list[i] < DRILL_FAULTS)
-			continue;
 		setenv(SANDBOX_RELAY_ONLY_VARIABLE, "1", 1);
 		proxy = SANDBOX_RELAY_HOST;
 	}

@@ -27,15 +27,26 @@ static Silenced *silenced;
 static int	silenced_count;
 
 /*
- * Make the kernel drop every packet for this socket, without an acknowledgment or a reset.  No
- * client sends with the highest possible time to live.  Exits on failure.
+ * Make the kernel drop every packet for this socket, without an acknowledgment or a reset.  Exits
+ * on failure.
+ *
+ * We require a TCP signature, which no client sends.  If the kernel lacks that feature, we require
+ * a higher time to live than the default.  A socket filter would need CAP_NET_ADMIN.
  */
 void
 sandbox_silence_socket(int fd)
 {
-	int			ttl = MAXTTL;
+	struct tcp_md5sig signature = {.tcpm_addr.ss_family = AF_INET, .tcpm_keylen = 1};
+	socklen_t	size = sizeof(signature.tcpm_addr);
+	int			ttl;
 
-	if (setsockopt(fd, IPPROTO_IP, IP_MINTTL, &ttl, sizeof(ttl)) != 0)
+	(void) getpeername(fd, (struct sockaddr *) &signature.tcpm_addr, &size);
+	if (setsockopt(fd, IPPROTO_TCP, TCP_MD5SIG, &signature, sizeof(signature)) == 0)
+		return;
+	size = sizeof(ttl);
+	if (getsockopt(fd, IPPROTO_IP, IP_TTL, &ttl, &size) == 0 && ttl == MAXTTL)
+		pg_fatal("could not silence a connection: net.ipv4.ip_default_ttl must be less than %d", MAXTTL);
+	if (setsockopt(fd, IPPROTO_IP, IP_MINTTL, &(int) {MAXTTL}, sizeof(int)) != 0)
 		pg_fatal("could not silence a connection: %m");
 }
 
