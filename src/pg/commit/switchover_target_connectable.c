@@ -11,8 +11,8 @@
  * check that the target is not degraded and has all logical failover slots, and that no member is
  * being rewound or cloned.  quorum.switchover_check = off disables these checks.
  *
- * The checks run in the backend that calls quorum.switchover(), or in the quorum worker of a leader
- * that is shutting down.  The maintenance worker performs the probes.
+ * The checks run in the backend that calls quorum.switchover().  For a leader that is shutting
+ * down, the maintenance worker tests the connections.
  */
 #include "postgres.h"
 
@@ -23,13 +23,11 @@
 #include "core/quorum_words.h"
 #include "maintenance/blocking_tasks_and_probes.h"
 #include "slotsync/slotsync.h"
+#include "stream/walreceiver_timeouts.h"
 #include "switchover_target_connectable.h"
 
-/* How long a leader delays its shutdown to wait for the connection probe. */
-#define PROBE_TIMEOUT_US	UINT64CONST(3000000)
-
-/* How long a switchover waits for it. */
-#define PROBE_WAIT_MS	8000
+/* How long a leader delays its shutdown: for one test that times out, and one that passes. */
+#define PROBE_TIMEOUT_US	(PGQ_STREAM_CONNECT_MS * UINT64CONST(1500))
 
 #define POLL_MS			20
 
@@ -45,8 +43,6 @@
 	"To switch over without this check, run in one session: SET quorum.switchover_check = off; SELECT quorum.switchover('%s');"
 
 static bool switchover_check = true;
-
-static const PgqProbeFailure *find_stream_refusal(const PgqProbeResult *probe, QuorumNodeId id);
 
 /*
  * Define quorum.switchover_check.  Called from _PG_init() in the postmaster, before the GUC prefix
@@ -71,34 +67,44 @@ pgq_switchover_is_checked(void)
 }
 
 /*
- * Return the best reachable voter that this server could stream from according to the probe, or
- * NULL if there is none.  If name is not empty, only that member is considered.
- *
- * If the probe failed for any candidate, *refusal and *refused_name describe one such failure.
- * Otherwise *refusal is NULL.
+ * Return the named voter, or the best member that could take over if name is empty.  Members whose
+ * index is a bit of "excluded" do not count.  Returns NULL if there is none.
  */
 static const QuorumMemberView *
-find_best_target(const QuorumView *view, const PgqProbeResult *probe, const char *name,
-				 const PgqProbeFailure **refusal, const char **refused_name)
+find_best_target(const QuorumView *view, const char *name, uint32 excluded)
 {
 	const QuorumMemberView *best = NULL;
 
-	*refusal = NULL;
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];
-		const PgqProbeFailure *member_refusal = find_stream_refusal(probe, member->member.id);
 
-		if (member->is_self || member->member.kind != QUORUM_VOTER || !member->heard ||
-			(name[0] != '\0' && strcmp(name, member->member.name) != 0))
+		if (member->is_self || member->member.kind != QUORUM_VOTER || (excluded >> i & 1) != 0 ||
+			(name[0] != '\0' ? strcmp(name, member->member.name) != 0 : !member->can_take_over))
 			continue;
-		if (member_refusal != NULL)
-		{
-			*refusal = member_refusal;
-			*refused_name = member->member.name;
-		}
-		else if (best == NULL || quorum_member_is_better_successor(member, best))
+		if (best == NULL || quorum_member_is_better_successor(member, best))
 			best = member;
+	}
+	return best;
+}
+
+/*
+ * Test the candidates of find_best_target() from the best down, and return the first one that this
+ * server could follow, or NULL.  *refused and "reason" describe the last failure, if any.
+ */
+static const QuorumMemberView *
+find_connectable_target(const QuorumView *view, const char *name, const QuorumMemberView **refused,
+						char *reason)
+{
+	const QuorumMemberView *best;
+	uint32		excluded = 0;
+
+	while ((best = find_best_target(view, name, excluded)) != NULL &&
+		   pgq_connection_probe_cannot_follow(&best->member, reason))
+	{
+		excluded |= 1 << (best - view->members);
+		*refused = best;
+		pgq_maintenance_probe_soon();	/* the next election must know too (rule E20) */
 	}
 	return best;
 }
@@ -126,38 +132,32 @@ confirm_member_down(QuorumNodeId id)
 }
 
 /*
- * Test whether this server could stream from each candidate for the next leader.  If some tests
- * fail, store the name of the best candidate that passed in "name", or raise an error if none
- * passed.
+ * Store in "name" the member that find_connectable_target() returns, or raise an error if all
+ * candidates fail the test.  Does nothing if there is no candidate.
  */
 static void
 choose_connectable_target(const QuorumView *view, char *name)
 {
-	static PgqProbeResult probe;
-	const QuorumMemberView *best;
-	const PgqProbeFailure *refusal;
-	const char *refused_name;
+	const QuorumMemberView *refused = NULL;
+	char		reason[QUORUM_REASON_SIZE];
+	const QuorumMemberView *best = find_connectable_target(view, name, &refused, reason);
 
-	/* A probe that did not finish proves nothing, so let the switchover proceed. */
-	if (!switchover_check || !pgq_connection_probe_request_all_and_wait(&probe, PROBE_WAIT_MS))
+	if (best != NULL)
+		strlcpy(name, best->member.name, QUORUM_NAME_SIZE);
+	if (best != NULL || refused == NULL)
 		return;
-	best = find_best_target(view, &probe, name, &refusal, &refused_name);
-	if (refusal == NULL)
-		return;
-	if (best == NULL && confirm_member_down(refusal->id))
+	if (confirm_member_down(refused->member.id))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("member \"%s\" is unreachable, so it cannot become the leader", refused_name),
-				 errdetail("%s", refusal->reason),
+				 errmsg("member \"%s\" is unreachable, so it cannot become the leader", refused->member.name),
+				 errdetail("%s", reason),
 				 errhint("Repeat the switchover when quorum.members shows that the member is streaming again.")));
-	if (best == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("switchover refused: the current leader would be unable to replicate "
-						"from \"%s\" afterwards", refused_name),
-				 errdetail("%s", refusal->reason),
-				 errhint("Correct that problem first. quorum.check() lists all such problems. " SKIP_CHECK_HINT, refused_name)));
-	strlcpy(name, best->member.name, QUORUM_NAME_SIZE);
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("switchover refused: the current leader would be unable to replicate "
+					"from \"%s\" afterwards", refused->member.name),
+			 errdetail("%s", reason),
+			 errhint("Correct that problem first. quorum.check() lists all such problems. " SKIP_CHECK_HINT, refused->member.name)));
 }
 
 /*
@@ -283,15 +283,31 @@ reject_degraded_target(const QuorumView *view, const char *name)
  * usable one.  Called in a backend on the leader.
  *
  * "name" is a buffer of QUORUM_NAME_SIZE bytes that holds the requested member, or an empty string.
- * If it is empty and only some of the candidates accept our connections, the best of those is
- * stored in it.
+ * If it is empty, the best candidate that accepts our connections is stored in it.
  */
 void
 pgq_switchover_choose_target(const QuorumView *view, char *name)
 {
-	if (switchover_check)
-		reject_degraded_target(view, name);
+	if (!switchover_check)
+		return;
+	reject_degraded_target(view, name);
 	choose_connectable_target(view, name);
+}
+
+/*
+ * Repeat a choice that was left to pgq_switchover_choose_target(), if the member in "name" can no
+ * longer take over or another one is now less degraded.
+ */
+void
+pgq_switchover_review_target(const QuorumView *view, char *name)
+{
+	const QuorumMemberView *chosen = quorum_view_find_name(view, name);
+
+	if (chosen != NULL && chosen->can_take_over &&
+		chosen->lacks <= find_best_target(view, "", 0)->lacks)
+		return;
+	name[0] = '\0';
+	pgq_switchover_choose_target(view, name);
 }
 
 /*
@@ -320,60 +336,41 @@ pgq_switchover_start_or_poll_target_probe(void)
 	static uint64 requested_at = 0;
 	static bool launched = false;
 	BackgroundWorkerHandle *handle;
-	bool		finished;
 
 	if (requested_at == 0)
 	{
 		requested_at = pgq_now_mono();
 		launched = switchover_check && pgq_maintenance_worker_start(PGQ_TASK_PROBE_BEST, &handle);
 	}
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	finished = pgq_shared->probe_result.best_first &&
-		pgq_shared->probe_result.started_at >= requested_at;
-	LWLockRelease(pgq_shared->lock);
-	return finished || !launched || pgq_now_mono() - requested_at >= PROBE_TIMEOUT_US;
+	return pg_atomic_read_u64(&pgq_shared->probed_successor) != 0 || !launched ||
+		pgq_now_mono() - requested_at >= PROBE_TIMEOUT_US;
+}
+
+/* Perform that probe, and publish its result.  Runs in the maintenance worker. */
+void
+pgq_switchover_probe_targets(void)
+{
+	static QuorumView view;
+	const QuorumMemberView *best = NULL;
+	const QuorumMemberView *refused;
+	char		reason[QUORUM_REASON_SIZE];
+
+	if (pgq_shmem_copy_view(&view))
+		best = find_connectable_target(&view, "", &refused, reason);
+	pg_atomic_write_u64(&pgq_shared->probed_successor,
+						(best != NULL ? best->member.id : QUORUM_NO_NODE) + UINT64CONST(1));
+	pgq_shmem_wake_worker();
 }
 
 /*
- * Return the best successor that passed the connection probe, or QUORUM_NO_NODE to let the
- * consensus state machine choose.  Call after pgq_switchover_start_or_poll_target_probe() has
- * returned true.
- *
- * A successor is named only if some probes failed and others did not, or if the ranking has changed
- * in favor of a member that was not probed.  If all failed, the fault is on this server or common
- * to all, so the choice makes no difference.
+ * Return the best successor that has passed the probe, or QUORUM_NO_NODE to let the consensus state
+ * machine choose.  If all have failed, the fault is on this server or common to all, so the choice
+ * makes no difference.
  */
 QuorumNodeId
 pgq_switchover_best_probed_target(void)
 {
-	static QuorumView view;
-	static PgqProbeResult probe;
-	const QuorumMemberView *best;
-	const PgqProbeFailure *refusal;
-	const char *refused_name;
+	uint64		result = pg_atomic_read_u64(&pgq_shared->probed_successor);
 
-	if (!switchover_check || !pgq_shmem_copy_view(&view))
-		return QUORUM_NO_NODE;
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	probe = pgq_shared->probe_result;
-	LWLockRelease(pgq_shared->lock);
-	best = find_best_target(&view, &probe, "", &refusal, &refused_name);
-	if (best != NULL && probe.passed != QUORUM_NO_NODE && probe.passed != best->member.id)
-		return probe.passed;
-	return refusal != NULL && best != NULL ? best->member.id : QUORUM_NO_NODE;
-}
-
-/*
- * Return the probe's record of a failure to stream from this member, or NULL.  A member that only
- * lacks the privileges for pg_rewind can still be followed, and is not reported.
- */
-static const PgqProbeFailure *
-find_stream_refusal(const PgqProbeResult *probe, QuorumNodeId id)
-{
-	for (int i = 0; i < probe->count; i++)
-	{
-		if (probe->failures[i].id == id && probe->failures[i].stream_failed)
-			return &probe->failures[i];
-	}
-	return NULL;
+	return result != 0 ? (QuorumNodeId) (result - 1) : QUORUM_NO_NODE;
 }

@@ -15,6 +15,8 @@ extern bool pgq_switchover_is_checked(void);
 
 extern void pgq_switchover_choose_target(const QuorumView *view, char *name);
 
+extern void pgq_switchover_review_target(const QuorumView *view, char *name);
+
 extern const QuorumMemberView *pgq_switchover_find_target_if_all_lack_slots(const QuorumView *view,
 																			const char *name);
 
@@ -23,6 +25,8 @@ extern const QuorumMemberView *pgq_switchover_find_repairing(const QuorumView *v
 extern bool pgq_switchover_wait_for_slots(const char *name, uint64 until);
 
 extern bool pgq_switchover_start_or_poll_target_probe(void);
+
+extern void pgq_switchover_probe_targets(void);
 
 extern QuorumNodeId pgq_switchover_best_probed_target(void);
 

@@ -12,9 +12,8 @@
 /* ---- blocking_tasks_worker.c ---------------------------------------------------------- */
 
 /*
- * Task flags for the maintenance worker.  The PGQ_TASK_PROBE_* flags, except for REWIND_SOURCE,
- * select a PgqProbeScope.  Routine tasks, such as saving the database list, run regardless of the
- * flags.
+ * Task flags for the maintenance worker.  Routine tasks, such as saving the database list, run
+ * regardless of the flags.
  */
 #define PGQ_TASK_ROLLBACK_LISTS			1	/* list the transactions that rewinds have removed */
 #define PGQ_TASK_REPORT_TO_LEADER		4	/* tell the leader why this standby cannot follow it */
@@ -53,8 +52,7 @@ extern void pgq_local_probe_run_all_tests(PgqProbeResult *result);
 typedef enum PgqProbeScope
 {
 	PGQ_PROBE_SCOPE_ROTATING,	/* different members on each run */
-	PGQ_PROBE_SCOPE_ALL,
-	PGQ_PROBE_SCOPE_BEST		/* from the best successor down, until one passes */
+	PGQ_PROBE_SCOPE_ALL
 } PgqProbeScope;
 
 extern void pgq_connection_probe_members_and_publish(PgqProbeScope scope);
@@ -66,6 +64,8 @@ extern void pgq_connection_probe_request_from_others(void);
 extern void pgq_connection_probe_on_login(const char *application_name);
 
 extern void pgq_connection_probe_rewind_source(void);
+
+extern bool pgq_connection_probe_cannot_follow(const QuorumMember *member, char *reason);
 
 extern bool pgq_connection_probe_has_failed(const PgqProbeResult *result);
 

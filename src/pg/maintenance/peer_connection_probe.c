@@ -27,10 +27,10 @@
 #include "base/files.h"
 #include "base/program.h"
 #include "base/remote_query.h"
-#include "core/quorum_members.h"
 #include "datadir/rejoin_data_files.h"
 #include "blocking_tasks_and_probes.h"
 #include "rejoin/rejoin.h"
+#include "shared/libpq_env.h"
 #include "stream/follow_leader.h"
 #include "stream/walreceiver_timeouts.h"
 
@@ -49,7 +49,6 @@ typedef enum TestResult
 } TestResult;
 
 static int	list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates);
-static void move_best_successor_first(const QuorumMemberView **candidates, int count);
 static bool is_leader_candidate(const QuorumMemberView *member);
 static bool failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id);
 static bool member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure);
@@ -82,33 +81,22 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 
 	count = list_leader_candidates(&view, candidates);
 	result.probed_all = scope == PGQ_PROBE_SCOPE_ALL || count <= PROBED_MEMBERS_MAX;
-	result.best_first = scope == PGQ_PROBE_SCOPE_BEST;
 	result.next_index =
 		last.next_index + (scope == PGQ_PROBE_SCOPE_ROTATING ? PROBED_MEMBERS_MAX : 0);
 	first = scope == PGQ_PROBE_SCOPE_ROTATING && count > 0 ? last.next_index % count : 0;
 	for (int i = 0; i < count; i++)
 	{
-		const QuorumMember *member;
+		const QuorumMember *member = &candidates[(first + i) % count]->member;
 
-		if (result.best_first)
-			move_best_successor_first(candidates + i, count - i);
-		member = &candidates[(first + i) % count]->member;
 		if (scope == PGQ_PROBE_SCOPE_ROTATING && i >= PROBED_MEMBERS_MAX &&
 			!failed_in_last_probe(&last, member->id))
 			continue;
 		if (member_fails_probe(member, &result.failures[result.count]))
 			result.count++;
-		else if (result.best_first)
-		{
-			result.passed = member->id;
-			break;
-		}
 	}
-	if (!result.best_first)
-		pgq_local_probe_run_all_tests(&result);
+	pgq_local_probe_run_all_tests(&result);
 	publish_probe_result(&result);
-	if (!result.best_first)
-		announce_new_access_rules(Max(last.reloaded_at, PgStartTime));
+	announce_new_access_rules(Max(last.reloaded_at, PgStartTime));
 }
 
 /*
@@ -196,21 +184,6 @@ list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidat
 	return count;
 }
 
-/* Swap the member that a switchover would choose into candidates[0]. */
-static void
-move_best_successor_first(const QuorumMemberView **candidates, int count)
-{
-	for (int i = 1; i < count; i++)
-	{
-		const QuorumMemberView *first = candidates[0];
-
-		if (!quorum_member_is_better_successor(candidates[i], first))
-			continue;
-		candidates[0] = candidates[i];
-		candidates[i] = first;
-	}
-}
-
 static bool
 failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id)
 {
@@ -233,6 +206,24 @@ is_leader_candidate(const QuorumMemberView *member)
 		member->member.pg_port != 0 && !member->recovering;
 }
 
+/* Return NULL if the connection has reached a server of this cluster, and otherwise the error. */
+static char *
+identify_system(PGconn *conn, uint64 deadline)
+{
+	PGresult   *system = NULL;
+	char	   *error = NULL;
+
+	if (PQstatus(conn) == CONNECTION_OK)
+		system = pgq_remote_query(conn, "IDENTIFY_SYSTEM", NULL, deadline);
+	if (PQntuples(system) == 0)
+		error = pstrdup(PQstatus(conn) == CONNECTION_BAD || system != NULL ?
+						PQerrorMessage(conn) : "the connection has timed out");
+	else if (strtou64(PQgetvalue(system, 0, 0), NULL, 10) != GetSystemIdentifier())
+		error = pstrdup("the server at its address has another system identifier");
+	PQclear(system);
+	return error;
+}
+
 /*
  * Connect to the member as the walreceiver does, with the same addresses, options and time limit.
  * Only the proof of our identity is left out, because it would end a running stream (rule K1).
@@ -245,22 +236,22 @@ test_stream(const QuorumMember *member, char *reason)
 	char	   *error = NULL;
 	char	   *conninfo = pgq_conninfo_for_wal_fetch(member, PGQ_PROGRAM_NAME, &error);
 	PGconn	   *conn;
-	PGresult   *system = NULL;
 	char	   *code;
 
 	if (conninfo != NULL)
 	{
 		conn = PQconnectStart(psprintf("%s replication=true dbname=replication", conninfo));
 		(void) PQsetErrorVerbosity(conn, PQERRORS_VERBOSE); /* the message then has the SQLSTATE */
-		if (PQstatus(pgq_remote_complete_connect(conn, deadline, NULL)) == CONNECTION_OK)
-			system = pgq_remote_query(conn, "IDENTIFY_SYSTEM", NULL, deadline);
-		if (PQntuples(system) == 0)
-			error = pstrdup(PQstatus(conn) == CONNECTION_BAD || system != NULL ?
-							PQerrorMessage(conn) : "the connection has timed out");
-		else if (strtou64(PQgetvalue(system, 0, 0), NULL, 10) != GetSystemIdentifier())
-			error = pstrdup("the server at its address has another system identifier");
-		PQclear(system);
-		PQfinish(conn);
+		(void) pgq_remote_complete_connect(conn, deadline, NULL);
+		PG_TRY();
+		{
+			error = identify_system(conn, deadline);
+		}
+		PG_FINALLY();
+		{
+			PQfinish(conn);
+		}
+		PG_END_TRY();
 	}
 	if (error == NULL)
 		return TEST_PASSED;
@@ -309,6 +300,36 @@ test_quorum_port(const QuorumMember *member, char *reason)
 	return accepted;
 }
 
+/* Test the two connections that this server needs to follow the member. */
+static TestResult
+test_following(const QuorumMember *member, char *reason)
+{
+	TestResult	stream = test_stream(member, reason);
+
+	return stream == TEST_PASSED && !test_quorum_port(member, reason) ? TEST_FAILED : stream;
+}
+
+/*
+ * Return true, and set "reason", if this server could not follow the member.  Can block.  The
+ * calling session keeps its environment, which dblink may need.
+ */
+bool
+pgq_connection_probe_cannot_follow(const QuorumMember *member, char *reason)
+{
+	volatile bool failed;
+
+	PG_TRY();
+	{
+		failed = test_following(member, reason) == TEST_FAILED;
+	}
+	PG_FINALLY();
+	{
+		libpq_env_restore();
+	}
+	PG_END_TRY();
+	return failed;
+}
+
 /*
  * Run the queries with which a rewind from the member begins (see examine() in rejoin.c), and
  * return the result of pgq_rejoin_peer_try_rewind().  *term is set to the term that the member
@@ -347,9 +368,8 @@ member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
 
 		if (tried > 0)
 			pgq_program_pause(RETRY_DELAY_MS);
-		stream = test_stream(member, failure->reason);
-		failure->stream_failed = stream == TEST_FAILED ||
-			(stream == TEST_PASSED && !test_quorum_port(member, failure->reason));
+		stream = test_following(member, failure->reason);
+		failure->stream_failed = stream == TEST_FAILED;
 		if (failure->stream_failed)
 			continue;
 		if (stream == TEST_NOT_POSSIBLE || pgq_shared->is_delayed)
@@ -400,8 +420,7 @@ log_new_blocker(const char *operation, const char *reason, const char *previous)
  * have.
  *
  * Probes can overlap.  The result is discarded if a later probe has already finished, because a
- * backend may not have read that one yet.  The exception is the probe of a leader that is shutting
- * down, which accepts no other result.
+ * backend may not have read that one yet.
  */
 static void
 publish_probe_result(const PgqProbeResult *result)
@@ -410,7 +429,7 @@ publish_probe_result(const PgqProbeResult *result)
 
 	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
 	last = pgq_shared->probe_result;
-	if (result->started_at < last.started_at && !result->best_first)
+	if (result->started_at < last.started_at)
 	{
 		LWLockRelease(pgq_shared->lock);
 		return;

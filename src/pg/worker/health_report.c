@@ -235,7 +235,7 @@ has_tested_restart(const QuorumView *view, const QuorumFacts *facts)
 	if (missing == 0)
 		return false;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	tested = pgq_shared->probe_result.started_at >= since && !pgq_shared->probe_result.best_first &&
+	tested = pgq_shared->probe_result.started_at >= since &&
 		pgq_shared->probe_result.restart_blocker[0] == '\0';
 	LWLockRelease(pgq_shared->lock);
 	return tested;
