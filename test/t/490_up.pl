@@ -167,10 +167,14 @@ for my $file (qw(base/5/base.tar.gz base/.notes pg_quorum/secret pg_quorum/state
 	up_start(1, @first, $permit);
 	ok(up_finish(1) == 1 && unlink(directory(1) . "/$file"), "a directory with the file $file is not emptied");
 }
-up_start(1, @first, $permit);
+make_path("$token.wal");
+append_to_file("$token.wal/000000010000000000000001", "the only copy\n");
+up_start(1, @first, $permit, "--waldir=$token.wal");
 ok(up_wait_for(1, qr/n1 is no longer a member.*"n1" is now a voter/s) && wait_for_rows(1),
 	'the first server is replaced, not created again');
 like(up_output(1), qr{^removed \S+/base/5/16384, }m, '... and the removed files are printed');
+is(readlink(directory(1) . '/pg_wal'), "$token.wal", '... its WAL is in the declared directory');
+is(slurp_file("$token.wal.before-join/000000010000000000000001"), "the only copy\n", '... and its old WAL is kept');
 
 my ($moved) = grep { $_ != leader() } 2, 3;
 up_kill($moved);

@@ -38,6 +38,7 @@ static const char help[] =
 "      --exec             run the server in the foreground, in place of this process\n"
 UNIT_HELP
 "      --config-dir=DIR   /etc/postgresql/VERSION/NAME of a Debian cluster\n"
+"      --waldir=DIR       WAL directory of a new member (default: as on the leader)\n"
 "      --log=FILE         server log (default: DIRECTORY/server.log)\n"
 "      --wait=SECONDS     how long to wait for the other hosts (default: 600; with\n"
 "                         --exec no limit)\n"
@@ -286,6 +287,9 @@ resolve_declaration(Up *up, const UpOptions *options)
 	setup->dbname = "postgres";
 	if (setup->name == NULL)
 		setup->name = name_for_host(setup->host);
+	for (int i = 0; i < setup->passed.count; i++)
+		if (strncmp(setup->passed.arguments[i], "--waldir=", 9) == 0)
+			up->wal_directory = setup->passed.arguments[i] + 9;
 	up->has_allow_option = setup->network_count > 0;
 	if (!up->has_allow_option)
 		setup->networks[setup->network_count++] = "all";

@@ -34,6 +34,7 @@ typedef struct Up
 	int64		create_before;	/* Unix time; 0 = never create */
 	const char *password;		/* of the superuser; NULL = none */
 	const char *init_command;
+	const char *wal_directory;	/* NULL = not declared */
 	int			wait_seconds;	/* 0 = no limit */
 	bool		exec;
 } Up;

@@ -201,6 +201,7 @@ make_clone(const Up *up)
 
 	clone.server = up->setup.server;
 	clone.name = up->setup.name;
+	clone.wal_directory = up->wal_directory;
 	return &clone;
 }
 

@@ -207,6 +207,10 @@ join_as_server(const Up *up, bool replace, bool is_running)
 	join.clone.host = up->self.host;
 	join.clone.pg_port = up->self.pg_port;
 	join.clone.extra = setup->extra;
+	join.clone.wal_directory = up->wal_directory;
+
+	/* The WAL of a lost member may have outlived its data directory.  Have it set aside. */
+	join.overwrite = replace && up->wal_directory != NULL && up_directory_is_empty(up);
 	join.quorum_port = up->self.quorum_port;
 	join.kind = up->self_index >= 0 ? "voter" : NULL;
 	join.delayed = atoi(setup_given_value(setup, "quorum.replay_delay", "0")) > 0;

@@ -58,7 +58,7 @@ reload_witness(const Up *up)
 bool
 up_witness_configure(const Up *up)
 {
-	static const char *const shared[] = {"lease_duration", "death_proof", "http_address"};
+	static const char *const shared[] = {"lease_duration", "death_proof", "http_address", "listen_all"};
 	const char *path = up_path(up, "witness.conf");
 	const char *before = file_read_text_if_exists(path);
 	Settings	settings = {0};
