@@ -71,8 +71,8 @@ static void carry_out(PgqJournal *journal, QuorumHardState *hard);
 static PgqRejoinPhase begin_anew(void);
 static PgqRejoinPhase examine(PgqJournal *journal, const QuorumHardState *hard);
 static PgqSourceStatus try_rewind(const PgqJournal *journal, char *why);
-static bool choose_sources(const PgqJournal *journal, const QuorumHardState *hard, char *why);
-static bool must_avoid_leader(const PgqJournal *journal, const QuorumHardState *hard);
+static bool choose_sources(const PgqJournal *journal, const QuorumHardState *hard,
+						   const PgqSourceInfo *leader, char *why);
 static PgqRejoinPhase park(PgqJournal *journal);
 static bool rewind_from_standbys(const PgqJournal *journal, const QuorumHardState *hard,
 								 PgqRewindResult *told);
@@ -327,9 +327,10 @@ static bool
 needs_no_clone(PgqJournal *journal)
 {
 	PgqSource	source = {0};
+	PgqSourceInfo leader = {.history = &source_history};
 	char		why[QUORUM_REASON_SIZE];
 
-	if (!pgq_rejoin_peer_wait_until_ready_leader(journal, &source_history, NULL, NULL, why) ||
+	if (!pgq_rejoin_peer_wait_until_ready_leader(journal, &leader, NULL, why) ||
 		!pgq_fork_point_find(journal, source_history.data, why))
 		return false;
 	if (pgq_local_wal_is_prefix_of_leader_history(journal) &&
@@ -382,6 +383,7 @@ static PgqRejoinPhase
 examine(PgqJournal *journal, const QuorumHardState *hard)
 {
 	PgqLinks	tablespaces = {0};
+	PgqSourceInfo leader = {.history = &source_history, .tablespaces = &tablespaces, .tries_rewind = true};
 	char		why[QUORUM_REASON_SIZE];
 	PgqRejoinPhase phase = PGQ_REJOIN_FAILED;
 	PgqSourceStatus trial = PGQ_SOURCE_READY;
@@ -390,8 +392,7 @@ examine(PgqJournal *journal, const QuorumHardState *hard)
 	pgq_parking_clean();
 	if (!pgq_controlfile_is_clean_shutdown(DataDir))
 		strlcpy(why, "the server was not shut down cleanly", sizeof(why));
-	else if (!pgq_rejoin_peer_wait_until_ready_leader(journal, &source_history, &tablespaces,
-													  &asked, why))
+	else if (!pgq_rejoin_peer_wait_until_ready_leader(journal, &leader, &asked, why))
 	{
 		if (!asked)
 			pgq_journal_record_unreachable(journal);
@@ -400,11 +401,11 @@ examine(PgqJournal *journal, const QuorumHardState *hard)
 			 !pgq_fork_point_is_visible_to_rewind(journal, why) ||
 			 !pgq_linked_fits(&tablespaces, why))
 		phase = PGQ_REJOIN_HOPELESS;
-	else if (!choose_sources(journal, hard, why))
+	else if (!choose_sources(journal, hard, &leader, why))
 		phase = PGQ_REJOIN_FAILED;
 	else
 	{
-		if (!leader_is_unusable)
+		if (!leader_is_unusable && !leader.tries_rewind)
 			trial = try_rewind(journal, why);
 		if (trial == PGQ_SOURCE_NO_LEADER)
 			pgq_journal_record_unreachable(journal);
@@ -423,24 +424,13 @@ try_rewind(const PgqJournal *journal, char *why)
 									  journal->source_port, true, why);
 }
 
-/* Return true if the leader is damaged, and a sound standby could be cloned instead (W10). */
-static bool
-must_avoid_leader(const PgqJournal *journal, const QuorumHardState *hard)
-{
-	PgqCloneSources sources;
-	char		why[QUORUM_REASON_SIZE];
-
-	return pgq_clone_leader_is_damaged(journal) &&
-		(pgq_clone_leader_has_pages_ahead(journal) ||
-		 pgq_clone_list_sources(journal, hard, &sources, why));
-}
-
 /* Set "standbys" and "leader_is_unusable".  Returns false if no member can be read. */
 static bool
-choose_sources(const PgqJournal *journal, const QuorumHardState *hard, char *why)
+choose_sources(const PgqJournal *journal, const QuorumHardState *hard, const PgqSourceInfo *leader,
+			   char *why)
 {
-	leader_is_unusable = must_avoid_leader(journal, hard);
-	pgq_rewind_list_standbys(journal, hard, leader_is_unusable, &standbys);
+	leader_is_unusable = pgq_rewind_must_avoid_leader(journal, hard, leader);
+	pgq_rewind_list_standbys(journal, hard, leader, leader_is_unusable, &standbys);
 	return !leader_is_unusable || standbys.count > 0 ||
 		pgq_because(why, "the leader %s is damaged", journal->source_name);
 }
@@ -587,6 +577,7 @@ static bool
 wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 {
 	char		why[QUORUM_REASON_SIZE];
+	PgqSourceInfo leader = {0};
 	int			waited = 0;
 
 	if (journal->reason[0] == '\0')
@@ -600,7 +591,7 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 				sizeof(journal->reason));
 		return false;
 	}
-	while (!pgq_rejoin_peer_wait_until_ready_leader(journal, NULL, NULL, NULL, why))
+	while (!pgq_rejoin_peer_wait_until_ready_leader(journal, &leader, NULL, why))
 	{
 		char		no_successor[QUORUM_REASON_SIZE];
 
@@ -621,7 +612,7 @@ wait_for_source(PgqJournal *journal, QuorumHardState *hard)
 		waited += LEADER_POLL_MS;
 		pgq_clone_see_members(journal, hard);
 	}
-	if (must_avoid_leader(journal, hard))
+	if (pgq_rewind_must_avoid_leader(journal, hard, &leader))
 		return pgq_because(journal->reason, "the rewind was interrupted, and the leader %s is damaged",
 						   journal->source_name);
 	if (!pgq_full_disk_retry_wal_restore())
