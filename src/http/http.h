@@ -67,15 +67,12 @@ typedef struct HttpEvent
 	char		detail[QUORUM_REASON_SIZE];
 } HttpEvent;
 
-/*
- * One result row of quorum.check().  Its detail and hint are omitted, because they may quote a
- * setting, statement or command, and the HTTP port has no login.
- */
+/* One result row of quorum.check(), without its detail, its hint and the values in its message. */
 typedef struct HttpFinding
 {
 	char		severity[8];	/* "ok", "warning" or "error" */
 	char		topic[16];
-	char		what[HTTP_FINDING_SIZE];
+	char		what[HTTP_FINDING_SIZE];	/* empty = only counted, not shown */
 } HttpFinding;
 
 /* Event counters, cumulative since this server started. */
@@ -143,7 +140,6 @@ typedef struct HttpSnapshot
 
 	/* why the likely next leader would be unusable for clients; empty = usable */
 	char		successor_problems[2 * QUORUM_REASON_SIZE];
-	const char *directory;		/* data directory; NULL = none */
 	int64_t		taken_at;		/* time of this snapshot, in microseconds since the Unix epoch */
 	bool		is_member;		/* if false, the fields "view" and "members" are not valid */
 	QuorumView	view;
@@ -156,6 +152,7 @@ typedef struct HttpSnapshot
 	int			event_count;	/* number of events, which are ordered oldest first */
 	HttpEvent	events[HTTP_EVENTS_MAX];
 	int64_t		checked_at;		/* when quorum.check() produced the findings; 0 = not run yet */
+	bool		findings_outdated;	/* the cluster has changed since then */
 	int			finding_count;
 	HttpFinding findings[HTTP_FINDINGS_MAX];
 } HttpSnapshot;

@@ -27,6 +27,7 @@ static const struct
 	{"/cluster", JSON, HTTP_SNAPSHOT_BASIC, http_render_cluster_json},
 	{"/metrics", "text/plain; version=0.0.4; charset=utf-8", HTTP_SNAPSHOT_WITH_CHECK, http_render_metrics},
 	{"/status", "text/html; charset=utf-8", HTTP_SNAPSHOT_WITH_CHECK, http_render_status_page},
+	{"/status/", "text/html; charset=utf-8", HTTP_SNAPSHOT_WITH_CHECK, http_render_status_page},
 };
 
 #define DOCUMENTS	(sizeof(documents) / sizeof(documents[0]))

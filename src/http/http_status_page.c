@@ -10,6 +10,7 @@
 #include "http_status_page.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "core/quorum_members.h"
@@ -21,6 +22,8 @@
  * drops their implicit roles.
  */
 #define COLUMN(name)	"<th scope=\"col\" role=\"columnheader\">" name "</th>"
+
+#define STALLED_HEADLINE	"Not known: the main worker of this member has stalled"
 
 #define CHECK_STALE_US		(5 * INT64_C(60000000))
 #define DRILL_EFFECT_US		(2 * INT64_C(60000000))	/* a later change has another cause */
@@ -42,6 +45,33 @@ add_size(HttpBuffer *body, int64_t bytes)
 		unit++;
 	}
 	http_buf_printf(body, unit == 0 || size >= 100 ? "%.0f %s" : "%.1f %s", size, units[unit]);
+}
+
+static void
+add_code(HttpBuffer *body, const char *command)
+{
+	http_buf_append(body, "<code>");
+	http_buf_append_html_escaped(body, command);
+	http_buf_append(body, "</code>");
+}
+
+/* Append a text, with each command in double quotes set as code. */
+static void
+add_text_with_commands(HttpBuffer *body, const char *text)
+{
+	char		part[PGQ_PROBLEM_SIZE];
+	const char *begin;
+	const char *end;
+
+	while ((begin = strstr(text, "\"pg_quorum ")) != NULL && (end = strchr(begin + 1, '"')) != NULL)
+	{
+		(void) snprintf(part, sizeof(part), "%.*s", (int) (begin - text), text);
+		http_buf_append_html_escaped(body, part);
+		(void) snprintf(part, sizeof(part), "%.*s", (int) (end - begin - 1), begin + 1);
+		add_code(body, part);
+		text = end + 1;
+	}
+	http_buf_append_html_escaped(body, text);
 }
 
 /* ---- health summary ---- */
@@ -78,46 +108,52 @@ fails_over_automatically(const QuorumView *view)
 }
 
 /*
- * Append a paragraph that states how many voters are reachable, and how many more can fail or how
- * many are needed for an election.
+ * Append a paragraph on what the cluster can do and tolerate.  A server that has just died counts as
+ * reachable for one more lease, so the count is omitted while a member receives no WAL.
  */
 static void
-add_voter_summary(const QuorumView *view, bool serves, HttpBuffer *body)
+add_summary(const QuorumView *view, const PgqHealthReport *report, HttpBuffer *body)
 {
 	const QuorumOutlook *forecast = &view->outlook;
 	int			spare = forecast->reachable - forecast->needed;
 
-	http_buf_printf(body, "<p>%d of %d voters %s reachable", forecast->reachable, forecast->voters,
+	if (report->health == PGQ_DOWN)
+	{
+		http_buf_append(body, "<p>Writes are refused.</p>\n");
+		return;
+	}
+	for (int i = 0; i < report->member_problem_count; i++)
+		if (report->problems[i].kind == PGQ_PROBLEM_NO_WAL)
+			return;
+	http_buf_printf(body, "<p>%d of %d voters %s reachable.", forecast->reachable, forecast->voters,
 					forecast->reachable == 1 ? "is" : "are");
-	if (serves && forecast->heir != QUORUM_NO_NODE &&
-		(spare <= 0 || fails_over_automatically(view)))
-		http_buf_printf(body, ". The cluster can tolerate the loss of %d of them.</p>\n",
-						spare > 0 ? spare : 0);
-	else if (spare < 0)
-		http_buf_printf(body, ", %d are needed to elect a leader.</p>\n", forecast->needed);
-	else
-		http_buf_append(body, ".</p>\n");
+	if (forecast->heir != QUORUM_NO_NODE && (spare <= 0 || fails_over_automatically(view)))
+		http_buf_printf(body, " The cluster can tolerate the loss of %d of them.", spare > 0 ? spare : 0);
+	http_buf_append(body, "</p>\n");
 }
 
-/* Append a problem with its advice.  A command for this host can be run as it stands. */
+/* Append a problem with its advice.  The key lets page.js keep the item while the list changes. */
 static void
 add_problem(const HttpSnapshot *snapshot, const PgqProblem *problem, HttpBuffer *body)
 {
-	bool		is_for_other_host = problem->type->on_member &&
-		strcmp(problem->member, snapshot->name) != 0;
 	char		text[4 * PGQ_PROBLEM_SIZE];
 
-	http_buf_append(body, "<li><strong>");
-	http_buf_append_html_escaped(body, problem->text);
+	http_buf_printf(body, "<li data-key=\"%d\"><strong>", problem->kind);
+
+	/* This text is the member's own reason, which calls the member "it". */
+	if (problem->kind == PGQ_PROBLEM_NO_LEADER)
+	{
+		http_buf_append_html_escaped(body, snapshot->name);
+		http_buf_append(body, ": ");
+	}
+	add_text_with_commands(body, problem->text);
 	http_buf_append(body, "</strong>. ");
 	if (pgq_problem_advice(problem, text) != NULL)
-		http_buf_append_html_escaped(body, text);
-	if (pgq_problem_command(problem, is_for_other_host || snapshot->directory == NULL ?
-							"DIRECTORY" : snapshot->directory, text, sizeof(text)) != NULL)
+		add_text_with_commands(body, text);
+	if (pgq_problem_command(problem, "DIRECTORY", text, sizeof(text)) != NULL)
 	{
-		http_buf_append(body, " <code>");
-		http_buf_append_html_escaped(body, text);
-		http_buf_append(body, "</code>");
+		http_buf_append(body, " ");
+		add_code(body, text);
 	}
 	http_buf_append(body, "</li>\n");
 }
@@ -142,7 +178,7 @@ add_health_banner(const HttpSnapshot *snapshot, const PgqHealthReport *report, H
 	add_headline(snapshot, report, body);
 	http_buf_append(body, "</h1>\n");
 	if (snapshot->is_member && !snapshot->view.removed)
-		add_voter_summary(&snapshot->view, report->health != PGQ_DOWN, body);
+		add_summary(&snapshot->view, report, body);
 	http_buf_append(body, "<ul>");
 	for (int i = 0; i < report->problem_count; i++)
 		add_problem(snapshot, &report->problems[i], body);
@@ -157,7 +193,7 @@ add_health_banner(const HttpSnapshot *snapshot, const PgqHealthReport *report, H
 		http_buf_append(body, "<li>");
 		http_buf_append_html_escaped(body, snapshot->name);
 		http_buf_append(body, ": ");
-		http_buf_append_html_escaped(body, snapshot->notice);
+		add_text_with_commands(body, snapshot->notice);
 		http_buf_append(body, "</li>\n");
 	}
 	http_buf_append(body, "</ul>\n<p class=\"quiet\">");
@@ -170,18 +206,20 @@ add_health_banner(const HttpSnapshot *snapshot, const PgqHealthReport *report, H
 	http_buf_append(body, " UTC</p>\n</header>\n");
 }
 
+/* "report" is NULL if the health is not known. */
 static void
 add_html_head(const HttpSnapshot *snapshot, const PgqHealthReport *report, HttpBuffer *body)
 {
 	http_buf_append(body, "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n"
 					"<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<title>");
-	add_headline(snapshot, report, body);
+	if (report != NULL)
+		add_headline(snapshot, report, body);
+	else
+		http_buf_append(body, STALLED_HEADLINE);
 	http_buf_append(body, " - pg_quorum</title>\n<link rel=\"icon\" href=\"data:,\">\n"
 					"<noscript><meta http-equiv=\"refresh\" content=\"5\"></noscript>\n<style>\n");
 	http_buf_append(body, PAGE_STYLE);
-	http_buf_append(body, "</style>\n</head>\n<body>\n<p id=\"silent\" class=\"error\" "
-						  "role=\"alert\" hidden>This server does not answer. The information "
-						  "below is out of date.</p>\n<main>\n");
+	http_buf_append(body, "</style>\n</head>\n<body>\n<main>\n");
 }
 
 /* ---- members ------------------------------------------------------------------------------- */
@@ -471,93 +509,77 @@ add_failovers_section(const HttpSnapshot *snapshot, HttpBuffer *body)
 /* ---- problems ------------------------------------------------------------------------------ */
 
 /*
- * Return true if the health report already covers this quorum.check() finding.  The report is more
- * recent, so the finding is then hidden.
- */
-static bool
-report_covers_finding(const PgqHealthReport *report, const HttpFinding *finding)
-{
-	if (strcmp(finding->topic, "failover") == 0 || strcmp(finding->topic, "pause") == 0)
-		return report->health != PGQ_HEALTHY;
-	for (int i = 0; i < report->member_problem_count && strcmp(finding->topic, "members") == 0; i++)
-	{
-		const char *text = report->problems[i].text;	/* starts with the member name, as the
-														 * finding does */
-
-		if (strncmp(finding->what, text, strcspn(text, " ") + 1) == 0)
-			return true;
-	}
-	return false;
-}
-
-/*
- * Append a table row for each finding of the given severity, skipping problems that the health
- * report covers.  Returns the number of rows.
+ * Append a table with the findings that have passed, or with the others.  Returns the number of
+ * rows, which is 0 if the findings are outdated.
  */
 static int
-add_finding_rows(const HttpSnapshot *snapshot, const PgqHealthReport *report, const char *severity,
-				 HttpBuffer *body)
+add_findings_table(const HttpSnapshot *snapshot, bool passed, HttpBuffer *body)
 {
 	int			count = 0;
 
-	for (int i = 0; i < snapshot->finding_count; i++)
+	http_buf_append(body, "<table role=\"table\"><tbody role=\"rowgroup\">\n");
+	for (int i = 0; i < snapshot->finding_count && !snapshot->findings_outdated; i++)
 	{
 		const HttpFinding *finding = &snapshot->findings[i];
+		const char *severity = passed ? "ok" : strcmp(finding->severity, "error") == 0 ? "error" : "warning";
 
-		if (strcmp(finding->severity, severity) != 0 ||
-			(strcmp(severity, "ok") != 0 && report_covers_finding(report, finding)))
+		if (finding->what[0] == '\0' || strcmp(finding->severity, severity) != 0)
 			continue;
 		count++;
 		http_buf_printf(body, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\" class=\"%s\">%s</th><td role=\"cell\"><div>", severity, severity);
-		http_buf_append_html_escaped(body, finding->what);
+		add_text_with_commands(body, finding->what);
 		http_buf_append(body, "</div></td></tr>\n");
 	}
+	http_buf_append(body, "</tbody></table>\n");
 	return count;
 }
 
 /*
- * Append a warning if the findings are older than CHECK_STALE_US.  quorum.check() runs once a
- * minute, but only while its results are being requested and a background worker slot is free.
+ * Append the findings of quorum.check() with their age.  That function runs only while its results
+ * are being requested and a background worker slot is free.
  */
-static void
-add_stale_check_warning(const HttpSnapshot *snapshot, HttpBuffer *body)
-{
-	int64_t		age = snapshot->taken_at - snapshot->checked_at;
-
-	if (age < CHECK_STALE_US)
-		return;
-	http_buf_append(body, "<p class=\"warning\">quorum.check() ran ");
-	http_buf_append_duration(body, age);
-	http_buf_append(body, " ago. If it does not run within two minutes, raise max_worker_processes.</p>\n");
-}
-
 static void
 add_findings_section(const HttpSnapshot *snapshot, const PgqHealthReport *report, HttpBuffer *body)
 {
-	const char *note = "<p class=\"quiet\">For details and hints, run pg_quorum check.</p>\n";
+	int64_t		age = snapshot->taken_at - snapshot->checked_at;
 
 	http_buf_append(body, "<section aria-labelledby=\"findings\">\n<h2 id=\"findings\">Checks</h2>\n");
 	if (snapshot->checked_at == 0)
-		http_buf_append(body, "<p class=\"quiet\">quorum.check() has not run yet.</p>\n");
-	else
 	{
-		add_stale_check_warning(snapshot, body);
-		http_buf_append(body, "<table role=\"table\"><tbody role=\"rowgroup\">\n");
-		if (add_finding_rows(snapshot, report, "error", body) +
-			add_finding_rows(snapshot, report, "warning", body) == 0)
-			note = report->health == PGQ_HEALTHY ? "<p class=\"ok\">No problems were found.</p>\n" :
-				"<p class=\"quiet\">No other problems were found.</p>\n";
-		http_buf_printf(body, "</tbody></table>\n%s", note);
-		http_buf_append(body, "<details><summary>Checks that passed</summary>\n<table "
-							  "role=\"table\"><tbody role=\"rowgroup\">\n");
-		(void) add_finding_rows(snapshot, report, "ok", body);
-		http_buf_append(body, "</tbody></table>\n</details>\n");
+		http_buf_append(body, "<p class=\"quiet\">quorum.check() has not run yet.</p>\n</section>\n");
+		return;
 	}
-	http_buf_append(body, "</section>\n");
+	if (add_findings_table(snapshot, false, body) == 0)
+		http_buf_append(body, snapshot->findings_outdated ?
+						"<p class=\"quiet\">The cluster has changed, so the checks are being repeated.</p>\n" :
+						report->problem_count == 0 ? "<p class=\"ok\">No problems were found.</p>\n" :
+						"<p class=\"quiet\">No other problems were found.</p>\n");
+	http_buf_printf(body, "<p data-key=\"age\" class=\"%s\">quorum.check() ran ",
+					age < CHECK_STALE_US ? "quiet" : "warning");
+	http_buf_append_duration(body, age > 0 ? age : 0);
+	http_buf_printf(body, " ago. %sFor values, details and hints, run <code>pg_quorum check</code>.</p>\n"
+					"<details><summary>Checks that passed</summary>\n", age < CHECK_STALE_US ? "" :
+					"If it does not run within two minutes, raise max_worker_processes. ");
+	(void) add_findings_table(snapshot, true, body);
+	http_buf_append(body, "</details>\n</section>\n");
+}
+
+static void
+add_sections(const HttpSnapshot *snapshot, const HttpLiveStatus *live, const PgqHealthReport *report,
+			 HttpBuffer *body)
+{
+	add_health_banner(snapshot, report, body);
+	if (snapshot->server.present)
+		add_findings_section(snapshot, report, body);
+	if (snapshot->is_member)
+		add_members_section(snapshot, live, body);
+	if (snapshot->server.present)
+		add_failovers_section(snapshot, body);
 }
 
 /*
- * Render the complete HTML status page.  This is the response to /status.
+ * Render the complete HTML status page.  This is the response to /status.  The view of a stalled
+ * worker is old, so it is not shown.
  */
 void
 http_render_status_page(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
@@ -565,14 +587,12 @@ http_render_status_page(const HttpSnapshot *snapshot, const HttpLiveStatus *live
 	PgqHealthReport report;
 
 	http_build_health_report(snapshot, live, &report);
-	add_html_head(snapshot, &report, body);
-	add_health_banner(snapshot, &report, body);
-	if (snapshot->server.present)
-		add_findings_section(snapshot, &report, body);
-	if (snapshot->is_member)
-		add_members_section(snapshot, live, body);
-	if (snapshot->server.present)
-		add_failovers_section(snapshot, body);
+	add_html_head(snapshot, live->worker_alive ? &report : NULL, body);
+	if (live->worker_alive)
+		add_sections(snapshot, live, &report, body);
+	else
+		http_buf_append(body, "<header class=\"down\">\n<h1 aria-live=\"polite\">" STALLED_HEADLINE "</h1>\n"
+						"<p>Open the page of another member, and see the server log of this one.</p>\n</header>\n");
 	http_buf_append(body, "</main>\n<script>");
 	http_buf_append(body, PAGE_SCRIPT);
 	http_buf_append(body, "</script>\n</body>\n</html>\n");

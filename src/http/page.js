@@ -3,18 +3,45 @@
 'use strict';
 
 const interval = 2000;
+let answeredAt = new Date();
 
 /**
- * Makes one element like another.
+ * Returns what identifies an element among its siblings when its content has changed.
+ * @param {Element} element
+ * @returns {string}
+ */
+function keyOf(element) {
+	return [element.tagName, element.getAttribute('data-key'), element.getAttribute('aria-labelledby')].join();
+}
+
+/**
+ * Pairs each fresh child with an old one, preferably an equal one, and removes the other old ones.
+ * @param {Element} old
+ * @param {Element} fresh
+ * @returns {Map<Node, Element>}
+ */
+function pairChildren(old, fresh) {
+	const unpaired = Array.from(old.children);
+	/** @type {Map<Node, Element>} */
+	const pairs = new Map();
+	for (const exactly of [true, false]) {
+		for (const child of Array.from(fresh.children).filter((one) => !pairs.has(one))) {
+			const i = unpaired.findIndex((one) => (exactly ? one.isEqualNode(child) : keyOf(one) === keyOf(child)));
+			if (i >= 0) pairs.set(child, unpaired.splice(i, 1)[0]);
+		}
+	}
+	for (const child of unpaired) child.remove();
+	return pairs;
+}
+
+/**
+ * Makes one element like another.  What remains is neither replaced nor moved, so that it keeps the
+ * selection and the focus.
  * @param {Element} old
  * @param {Element} fresh
  * @returns {void}
  */
 function renew(old, fresh) {
-	if (old.tagName !== fresh.tagName || old.childNodes.length !== fresh.childNodes.length) {
-		old.replaceWith(fresh.cloneNode(true));
-		return;
-	}
 	for (const name of fresh.getAttributeNames()) {
 		const value = fresh.getAttribute(name) ?? '';
 		if (old.getAttribute(name) !== value) old.setAttribute(name, value);
@@ -22,41 +49,51 @@ function renew(old, fresh) {
 	for (const name of old.getAttributeNames()) {
 		if (!fresh.hasAttribute(name) && name !== 'open') old.removeAttribute(name);
 	}
+	const pairs = pairChildren(old, fresh);
 	const nodes = Array.from(fresh.childNodes);
-	Array.from(old.childNodes).forEach((node, i) => {
-		const other = nodes[i];
-		if (node instanceof Element && other instanceof Element) renew(node, other);
-		else if (node.nodeType !== other.nodeType) node.replaceWith(other.cloneNode(true));
-		else if (node.nodeValue !== other.nodeValue) node.nodeValue = other.nodeValue;
+	nodes.forEach((node, i) => {
+		const kept = pairs.get(node);
+		while (kept && old.childNodes[i] instanceof Text) old.childNodes[i].remove();
+		const present = old.childNodes[i] ?? null;
+		if (node instanceof Text && present instanceof Text) {
+			if (present.data !== node.data) present.data = node.data;
+		} else if (present !== kept) old.insertBefore(kept ?? node, present);
+		if (kept && node instanceof Element) renew(kept, node);
 	});
+	while (old.childNodes.length > nodes.length) old.lastChild?.remove();
 }
 
 /**
- * Asks for the page again, and says so when nobody answers.
- * @returns {Promise<void>}
+ * Replaces the verdict in the banner and the title, because it is no longer known.
+ * @param {Element} main
+ * @returns {void}
  */
-async function look() {
-	const silent = document.getElementById('silent');
-	try {
-		const answer = await fetch(location.pathname, { cache: 'no-store', signal: AbortSignal.timeout(5000) });
-		if (!answer.ok) throw new Error(answer.statusText);
-		const fresh = new DOMParser().parseFromString(await answer.text(), 'text/html');
-		const now = document.querySelector('main');
-		const next = fresh.querySelector('main');
-		if (now && next) renew(now, next);
-		document.title = fresh.title;
-		if (silent) silent.hidden = true;
-	} catch {
-		if (silent) silent.hidden = false;
-	}
+function showSilence(main) {
+	const headline = `No answer from ${location.host} since ${answeredAt.toISOString().slice(0, 19).replace('T', ' ')} UTC`;
+	const heading = main.querySelector('h1');
+	if (heading && heading.textContent !== headline) heading.textContent = headline;
+	main.className = 'silent';
+	document.title = `${headline} - pg_quorum`;
 }
 
 /**
- * One look after the other, none while nobody sees the page.
+ * Requests the page again and again, also in a background tab, whose title stays visible.
  * @returns {Promise<void>}
  */
 async function go() {
-	if (!document.hidden) await look();
+	const main = document.querySelector('main');
+	if (!main) return;
+	try {
+		const answer = await fetch(location.pathname, { cache: 'no-store', signal: AbortSignal.timeout(5000) });
+		const fresh = new DOMParser().parseFromString(await answer.text(), 'text/html');
+		const next = fresh.querySelector('main');
+		if (!answer.ok || !next) throw new Error(answer.statusText);
+		renew(main, next);
+		document.title = fresh.title;
+		answeredAt = new Date();
+	} catch {
+		showSilence(main);
+	}
 	setTimeout(go, interval);
 }
 

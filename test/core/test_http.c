@@ -418,6 +418,7 @@ static void
 test_lease_reason(void)
 {
 	fill(1, "a");
+	snapshot.members[1].walsender_state = snapshot.members[2].walsender_state = "streaming";
 	snapshot.lease_reason = "quorum.lease_duration is auto";
 	test_claim(PAGE_HAS("is replaced after", "quorum.lease_duration is auto"),
 			   "the page gives the reason for the length of the lease");
@@ -452,9 +453,15 @@ test_verdict(void)
 	test_claim(PAGE_HAS("Healthy: a leads", "Rolling restart: 1 of 3 done, b restarts now"), "and how far a rolling restart is");
 	snapshot.restart_progress[0] = '\0';
 	find(1, "error", "ways", "an error");
-	test_claim(PAGE_HAS("class=\"healthy\"", "an error", "a warning"), "what quorum.check() finds stands below the verdict");
+	test_claim(PAGE_HAS("class=\"healthy\"", "a warning", "an error"), "what quorum.check() finds stands below the verdict");
 	snapshot.taken_at = snapshot.checked_at + INT64_C(600) * 1000000;
-	test_claim(PAGE_HAS("quorum.check() ran 10 min 0 s ago", "an error"), "... with their age, when they are old");
+	test_claim(PAGE_HAS("an error", "class=\"warning\">quorum.check() ran 10 min 0 s ago"), "... with its age");
+	snapshot.findings_outdated = true;
+	test_claim(PAGE_HAS("are being repeated") && strstr(answered, "an error") == NULL, "... unless the cluster has changed since");
+	snapshot.findings_outdated = live.worker_alive = false;
+	test_claim(ask("GET", "/status/") == 200 && strstr(answered, "<title>Not known: ") != NULL &&
+			   strstr(answered, "a leads") == NULL, "the view of a stalled worker is not shown");
+	live.worker_alive = true;
 	snapshot.taken_at = snapshot.checked_at;
 	snprintf(snapshot.successor_problems, sizeof(snapshot.successor_problems), "no file can be made");
 	test_claim(PAGE_HAS("class=\"degraded\"", "if a fails, b will become the leader, but cannot serve clients fully: no file"),
@@ -465,23 +472,22 @@ test_verdict(void)
 	snprintf(snapshot.notice, sizeof(snapshot.notice), "quorum.address is x, but the cluster expects this member at y");
 	test_claim(PAGE_HAS("Healthy: a leads"), "... unless it is known to be harmless");
 	snapshot.notice[0] = '\0';
-	snapshot.directory = "/srv/pg";
 	snapshot.view.paused_until = INT64_C(1700000000) * 1000000;
-	test_claim(PAGE_HAS("paused until 2023-11-14 22:13:20 UTC", "<code>pg_quorum resume -D /srv/pg</code>"),
-			   "a command can be typed as it stands");
+	test_claim(PAGE_HAS("paused until 2023-11-14 22:13:20 UTC", "<code>pg_quorum resume -D DIRECTORY</code>"),
+			   "a command is set as code");
 	snapshot.view.paused_until = 0;
 	snapshot.members[2].walsender_state = NULL;
 	snprintf(snapshot.view.members[2].reason, QUORUM_REASON_SIZE, "cannot follow a: no password");
-	test_claim(PAGE_HAS("Degraded: a leads", "c receives no WAL: cannot follow a: no password"),
-			   "so does a standby that receives no WAL, with its reason");
+	test_claim(PAGE_HAS("Degraded: a leads", "c receives no WAL: cannot follow a: no password") &&
+			   strstr(answered, "voters are reachable") == NULL,
+			   "so does a standby that receives no WAL, which may be dead");
+	snapshot.members[2].walsender_state = "streaming";
 	snapshot.view.members[1].heard = false;
 	snapshot.view.outlook.reachable = 2;
-	find(2, "error", "members", "b is not reachable, said a minute ago");
-	find(3, "error", "members", "bb is not reachable");
 	test_claim(PAGE_HAS("Degraded: a leads", "2 of 3 voters are reachable. The cluster can tolerate the loss of 0 of them",
 						"b is unreachable", "Start the member",
-						"one more of the 2 reachable voters", "Checks", "bb is not") && strstr(answered, "a minute ago") == NULL,
-			   "who is missing is named, with what to do, once");
+						"one more of the 2 reachable voters"),
+			   "who is missing is named, with what to do");
 	snapshot.view.members[1].member.left_out = true;
 	test_claim(PAGE_HAS("<strong>b is unreachable, and is out of sync</strong>"), "a lost server that is out of sync has not caught up");
 	live.serves = false;
@@ -496,8 +502,12 @@ test_verdict(void)
 	snapshot.view.members[0].is_leader = snapshot.view.members[0].heard = snapshot.view.members[2].heard = false;
 	snapshot.view.outlook.reachable = 1;
 	snprintf(snapshot.view.members[2].member.name, QUORUM_NAME_SIZE, "c");
-	test_claim(PAGE_HAS("Down: no leader", "1 of 3 voters is reachable, 2 are needed", "b is unreachable", "c is unreachable"),
-			   "without a majority it says how many are missing, and which");
+	test_claim(PAGE_HAS("Down: no leader", "Writes are refused", "b is unreachable", "c is unreachable", "<strong>b: b</strong>",
+						"<code>pg_quorum status -D DIRECTORY</code> on their hosts"),
+			   "without a majority it says which members are missing");
+	snapshot.notice[0] = '\0';
+	test_claim(PAGE_HAS("1 of 3 voters is reachable, 2 are needed") &&
+			   strstr(strstr(answered, "2 are needed") + 1, "2 are needed") == NULL, "... and once how many");
 	snapshot.is_member = false;
 	snapshot.membership = "none";
 	test_claim(PAGE_HAS("class=\"alone\"", "b is not a member of a cluster"), "a server alone is no cluster");
@@ -518,7 +528,6 @@ test_problem_kinds(void)
 		const char *advice;
 	}			reports[] = {
 		{"c: files are missing or damaged: x", "<code>pg_quorum rejoin --clone -D DIRECTORY</code>"},
-		{"b: files are missing or damaged: x", "rejoin --clone -D &#39;/my &#39;\\&#39;&#39;data&#39;</code>"},
 		{"c receives no WAL: cannot follow a", "Its server log"},
 		{"c cannot become the leader: needs a rewind", "rewind</strong>. </li>"},
 		{"c has replayed no WAL for 9 s", "If a session blocks replay"},
@@ -536,7 +545,6 @@ test_problem_kinds(void)
 	snprintf(snapshot.view.members[1].member.name, QUORUM_NAME_SIZE, "b");
 	snprintf(snapshot.view.members[2].member.name, QUORUM_NAME_SIZE, "c");
 	snapshot.notice[0] = '\0';
-	snapshot.directory = "/my 'data";
 	for (size_t i = 0; i < sizeof(reports) / sizeof(reports[0]); i++)
 	{
 		snprintf(snapshot.view.leader_report, QUORUM_REASON_SIZE, "%s", reports[i].report);

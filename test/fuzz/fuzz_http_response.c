@@ -39,6 +39,10 @@ text(char *to, size_t size)
 	to[length] = '\0';
 	at += length;
 	left -= length;
+
+	/* The page sets a quoted command as code, which adds tags. */
+	for (char *command = to; (command = strstr(command, "pg_quorum")) != NULL;)
+		*command = 'x';
 }
 
 static void

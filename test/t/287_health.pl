@@ -40,7 +40,7 @@ sub all_report
 	for my $number (@numbers)
 	{
 		wait_until("$what: status on n$number", sub { (on($number, 'status'))[1] =~ /\A degraded: .*^ ! $problem/ms });
-		wait_until("$what: page of n$number", sub { page($number) =~ /<h1[^>]*>Degraded: .*<li><strong>$problem/s });
+		wait_until("$what: page of n$number", sub { page($number) =~ /<h1[^>]*>Degraded: .*<strong>$problem/s });
 		is(metric($number), 1, "$what: status, the page and the metric of n$number are degraded");
 	}
 	return;

@@ -8,6 +8,9 @@
  * that a fix becomes visible quickly.  The results are stored in pgq_monitor->check_results under
  * pgq_monitor->lock.
  *
+ * The HTTP port has no login, and a message may quote a setting, statement or command.  So we store
+ * only the format of each message, and fill in no arguments except names of members and settings.
+ *
  * The extension may be installed in any database.  Each run tries one database until it is found;
  * after a full unsuccessful round, the search slows down.
  *
@@ -21,6 +24,7 @@
 #include "catalog/pg_authid.h"
 #include "catalog/pg_proc.h"
 #include "commands/extension.h"
+#include "common/hashfn.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "parser/parse_func.h"
@@ -28,24 +32,48 @@
 #include "storage/lmgr.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
 #include "base/background_worker.h"
 #include "base/database_list_file.h"
 #include "base/shmem.h"
 #include "broadcast/broadcast.h"
+#include "check/check.h"
+#include "core/quorum_members.h"
 #include "http_monitor.h"
 
 #define CHECK_INTERVAL_US		(60 * UINT64CONST(1000000))
 #define RECHECK_INTERVAL_US		(10 * UINT64CONST(1000000))	/* used if the last check found a
 															 * problem */
-#define NEXT_DATABASE_DELAY_US	(2 * UINT64CONST(1000000))	/* used while searching for the
-															 * extension's database */
+#define SHORT_INTERVAL_US		(2 * UINT64CONST(1000000))	/* used while searching for the
+															 * extension's database, and after a
+															 * change in the cluster */
 #define FAILURES_MAX			100	/* slow down after this many workers have failed to connect */
+#define OMITTED					"..."	/* stands for a value in a message */
+
+/* The message and the format of each finding that was made in C, in turn. */
+static List *formats;
+
+/*
+ * Return a hash of the cluster's state, as far as findings depend on it.  Findings are outdated if
+ * it has changed since their check began.
+ */
+uint32
+pgq_check_worker_hash_state(const QuorumView *view)
+{
+	uint32		hash = hash_combine(view->term, view->leader);
+
+	for (const QuorumMemberView *m = view->members; m < view->members + view->member_count; m++)
+		hash = hash_combine(hash, murmurhash32(m->read_obstacle << 2 | m->heard << 1 |
+											   (m->replay_state == QUORUM_LAG_PAUSED)));
+	return hash;
+}
 
 /* Return the time between the starts of two check workers, which depends on the last result. */
 static uint64
-check_interval_us(int failures)
+check_interval_us(int failures, bool outdated)
 {
 	const PgqCheckResults *last = &pgq_monitor->check_results;
 	uint64		us;
@@ -53,7 +81,9 @@ check_interval_us(int failures)
 	LWLockAcquire(pgq_monitor->lock, LW_SHARED);
 	if (last->checked_at == 0 || last->database == 0)
 		us = last->extension_not_found ||
-			failures > FAILURES_MAX ? CHECK_INTERVAL_US : NEXT_DATABASE_DELAY_US;
+			failures > FAILURES_MAX ? CHECK_INTERVAL_US : SHORT_INTERVAL_US;
+	else if (outdated)
+		us = SHORT_INTERVAL_US;
 	else if (last->count > 0 && strcmp(last->findings[0].severity, "ok") != 0)
 		us = RECHECK_INTERVAL_US;	/* problems are sorted first, so findings[0] is enough */
 	else
@@ -65,10 +95,10 @@ check_interval_us(int failures)
 /*
  * Launch a background worker to run quorum.check(), if the interval has elapsed and none is
  * running.  Called in the monitor worker when an HTTP request needs the findings.  Does not wait
- * for the result.
+ * for the result.  "outdated" means that the cluster has changed since the last check.
  */
 void
-pgq_check_worker_launch_if_due(void)
+pgq_check_worker_launch_if_due(bool outdated)
 {
 	static BackgroundWorkerHandle *checkup = NULL;
 	static uint64 launched_at = 0;
@@ -76,7 +106,7 @@ pgq_check_worker_launch_if_due(void)
 	uint64		now = pgq_now_mono();
 	PgqBgworkerSpec job = {"pg_quorum check", "pgq_check_worker_main", BgWorkerStart_ConsistentState, true, 0};
 
-	if ((launched_at != 0 && now - launched_at < check_interval_us(failures)) ||
+	if ((launched_at != 0 && now - launched_at < check_interval_us(failures, outdated)) ||
 		pgq_bgworker_is_running(&checkup))
 		return;
 	launched_at = now;
@@ -85,16 +115,78 @@ pgq_check_worker_launch_if_due(void)
 	(void) pgq_bgworker_start(&job, &checkup);
 }
 
-/*
- * Copy a column of the current SPI result into a buffer, truncating it if necessary.  NULL becomes
- * an empty string.
- */
 static void
-copy_result_column(int row, int column, char *to, size_t size)
+remember_format(const char *message, const char *format)
+{
+	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
+
+	formats = lappend(lappend(formats, pstrdup(message)), pstrdup(format));
+	MemoryContextSwitchTo(caller);
+}
+
+/*
+ * Return the format of a message, with OMITTED in place of each argument that is not the name of a
+ * member or setting.  Nothing else is taken from the message, so a mismatch reveals no value.
+ */
+static const char *
+omit_values(const char *message, const char *format, const QuorumView *view)
+{
+	StringInfoData text;
+
+	initStringInfo(&text);
+	while (*format != '\0')
+	{
+		const char *end;
+		const char *argument;
+
+		if (format[0] != '%' || *++format == '%')
+		{
+			appendStringInfoChar(&text, *format++);
+			message += *message != '\0';
+			continue;
+		}
+
+		/* Skip the conversion.  Its argument ends where the next words of the format begin. */
+		format += strspn(format, "0123456789.*$lz");
+		format += *format != '\0';
+		end = *format != '\0' ? strstr(message, pnstrdup(format, strcspn(format, "%"))) : NULL;
+		argument = end != NULL ? pnstrdup(message, end - message) : message;
+		message += strlen(argument);
+		appendStringInfoString(&text, quorum_view_find_name(view, argument) != NULL ||
+							   GetConfigOption(argument, true, false) != NULL ? argument : OMITTED);
+	}
+	return text.data;
+}
+
+/* Return a column of the current SPI result.  NULL becomes "otherwise". */
+static const char *
+get_result_column(int row, int column, const char *otherwise)
 {
 	char	   *value = SPI_getvalue(SPI_tuptable->vals[row], SPI_tuptable->tupdesc, column);
 
-	strlcpy(to, value != NULL ? value : "", size);
+	return value != NULL ? value : otherwise;
+}
+
+/* Fill in a finding from a row of the current SPI result. */
+static void
+store_finding(int row, const QuorumView *view, HttpFinding *finding)
+{
+	const char *message = get_result_column(row, 3, "");
+	const char *format = get_result_column(row, 4, "%s");
+
+	strlcpy(finding->severity, get_result_column(row, 1, ""), sizeof(finding->severity));
+	strlcpy(finding->topic, get_result_column(row, 2, ""), sizeof(finding->topic));
+	for (int i = 0; i < list_length(formats); i += 2)
+		if (strcmp(list_nth(formats, i), message) == 0)
+			format = list_nth(formats, i + 1);
+	strlcpy(finding->what, omit_values(message, format, view), sizeof(finding->what));
+
+	/* A check that has passed is not worth a line with gaps. */
+	if (strcmp(finding->severity, "ok") == 0 && strstr(finding->what, OMITTED) != NULL)
+		finding->what[0] = '\0';
+	else if (strcmp(finding->what, OMITTED) == 0)
+		snprintf(finding->what, sizeof(finding->what), "a check of the topic \"%s\" has failed",
+				 finding->topic);
 }
 
 /*
@@ -135,17 +227,24 @@ next_database_oid(void)
 
 /*
  * Run quorum.check() as pg_monitor and store its rows in *result.  Only HTTP_FINDINGS_MAX rows fit,
- * so errors and warnings are sorted first.
+ * so errors and warnings are sorted first.  The format of a finding that is made in SQL is the
+ * longest string constant of the function that matches the message.
  */
 static void
 run_quorum_check(PgqCheckResults *result)
 {
 	static const char query[] =
-		"SELECT severity, topic, what FROM quorum.check() WITH ORDINALITY"
+		"SELECT severity, topic, what, (SELECT format FROM pg_proc, string_to_table(prosrc, '''') format"
+		" WHERE oid = 'quorum.check()'::regprocedure AND what LIKE replace(format, '%s', '%') ESCAPE ''"
+		" ORDER BY length(format) DESC LIMIT 1) FROM quorum.check() WITH ORDINALITY"
 		" ORDER BY array_position(ARRAY['error', 'warning'], severity), ordinality";
+	static QuorumView view;
 	Oid			user;
 	int			context;
 
+	pgq_shmem_copy_view(&view);
+	result->state_hash = pgq_check_worker_hash_state(&view);
+	pgq_check_finding_hook = remember_format;
 	GetUserIdAndSecContext(&user, &context);
 	SetUserIdAndSecContext(ROLE_PG_MONITOR, context | SECURITY_LOCAL_USERID_CHANGE |
 						   SECURITY_RESTRICTED_OPERATION);
@@ -154,13 +253,7 @@ run_quorum_check(PgqCheckResults *result)
 	SetUserIdAndSecContext(user, context);
 	result->count = (int) SPI_processed;
 	for (int i = 0; i < result->count; i++)
-	{
-		HttpFinding *finding = &result->findings[i];
-
-		copy_result_column(i, 1, finding->severity, sizeof(finding->severity));
-		copy_result_column(i, 2, finding->topic, sizeof(finding->topic));
-		copy_result_column(i, 3, finding->what, sizeof(finding->what));
-	}
+		store_finding(i, &view, &result->findings[i]);
 	result->checked_at = pgq_now_wall();
 }
 

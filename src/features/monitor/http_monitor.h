@@ -13,6 +13,7 @@
 typedef struct PgqCheckResults
 {
 	uint64		checked_at;		/* wall clock time of the check; 0 if none yet */
+	uint32		state_hash;		/* pgq_check_worker_hash_state() when the check began */
 	int			database;		/* OID of the database that has the extension, or that will be tried
 								 * next; 0 if unknown */
 	bool		extension_not_found;	/* all databases were tried, and none has the extension */
@@ -32,7 +33,9 @@ extern PgqMonitorShared *pgq_monitor;
 
 /* ---- check_worker.c --------------------------------------------------------- */
 
-extern void pgq_check_worker_launch_if_due(void);
+extern uint32 pgq_check_worker_hash_state(const QuorumView *view);
+
+extern void pgq_check_worker_launch_if_due(bool outdated);
 
 pg_noreturn extern PGDLLEXPORT void pgq_check_worker_main(Datum arg);
 

@@ -118,10 +118,10 @@ handle_child_message(MemoryContext context, const char *address)
 		ereport(LOG, (errmsg("quorum: %s", message + 1)));
 		return;
 	}
-	if (message[0] == PGQ_HTTP_MSG_SNAPSHOT + HTTP_SNAPSHOT_WITH_CHECK)
-		pgq_check_worker_launch_if_due();
 	pgq_monitor_take_snapshot(&http_shared->snapshot,
 							  (HttpSnapshotLevel) (message[0] - PGQ_HTTP_MSG_SNAPSHOT));
+	if (message[0] == PGQ_HTTP_MSG_SNAPSHOT + HTTP_SNAPSHOT_WITH_CHECK)
+		pgq_check_worker_launch_if_due(http_shared->snapshot.findings_outdated);
 	(void) send(child_sock, message, 1, MSG_NOSIGNAL | MSG_DONTWAIT);
 	MemoryContextReset(context);
 }

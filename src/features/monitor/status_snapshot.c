@@ -329,6 +329,8 @@ collect_check_findings(HttpSnapshot *snapshot)
 	const PgqCheckResults *checkup = &pgq_monitor->check_results;
 
 	LWLockAcquire(pgq_monitor->lock, LW_SHARED);
+	snapshot->findings_outdated = snapshot->is_member &&
+		checkup->state_hash != pgq_check_worker_hash_state(&snapshot->view);
 	if (snapshot->checked_at != (int64) checkup->checked_at)
 	{
 		snapshot->checked_at = (int64) checkup->checked_at;
@@ -387,7 +389,6 @@ pgq_monitor_take_snapshot(HttpSnapshot *snapshot, HttpSnapshotLevel level)
 	snapshot->lease_reason = snapshot->is_member && snapshot->view.role == QUORUM_ROLE_LEADER ?
 		pgq_guc_lease_reason() : NULL;
 	snapshot->membership = pgq_membership_name();
-	snapshot->directory = DataDir;
 	collect_health_input(snapshot);
 	collect_archive_status(&snapshot->server);
 	collect_counters(&snapshot->counts);
