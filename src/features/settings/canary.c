@@ -87,23 +87,19 @@ pgq_canary_connect(const char *conninfo, uint64 deadline)
 }
 
 /*
- * Return true if the session survives two short queries with a pause between them.  This detects a
- * statement or idle-session timeout that is too short to be usable.
+ * Return true if the session survives a pause and a short query.  This detects a statement or
+ * idle-session timeout that is too short to be usable.
  */
 static bool
-can_run_queries(PGconn *conn, uint64 deadline)
+can_run_query_after_pause(PGconn *conn, uint64 deadline)
 {
-	bool		done = true;
+	PGresult   *result;
+	bool		done;
 
-	for (int i = 0; i < 2 && done; i++)
-	{
-		PGresult   *result = pgq_remote_query(conn, "SELECT pg_catalog.pg_sleep(0.02)", NULL, deadline);
-
-		done = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
-		PQclear(result);
-		if (i == 0)
-			pgq_latch_sleep(RETRY_INTERVAL_MS);
-	}
+	pgq_latch_sleep(RETRY_INTERVAL_MS);
+	result = pgq_remote_query(conn, "SELECT pg_catalog.pg_sleep(0.02)", NULL, deadline);
+	done = PQresultStatus(result) == PGRES_TUPLES_OK;
+	PQclear(result);
 	return done;
 }
 
@@ -138,7 +134,7 @@ test_client_connection(const char *conninfo, const char *prev_load_time, char *r
 			result = pgq_remote_query(conn, CONFIG_RELOADED_SQL, prev_load_time, deadline);
 		ok = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
 		loaded = ok && PQgetvalue(result, 0, 0)[0] == 't';
-		ok = ok && (!loaded || can_run_queries(conn, deadline));
+		ok = ok && (!loaded || can_run_query_after_pause(conn, deadline));
 		if (!ok)
 			copy_single_line_reason(reason, PQerrorMessage(conn));
 		PQclear(result);
@@ -353,18 +349,19 @@ is_canary_candidate(const QuorumView *view, const QuorumMemberView *member)
  * pg_hba.conf rule, or new secrets that we have.
  */
 static bool
-needs_canary_test(const PgqBroadcastItem *item)
+needs_canary_test(const PgqBroadcastItem *item, bool with_secrets)
 {
 	return item->name[0] != '(' ||
-		(strcmp(item->name, PGQ_ITEM_SECRETS) == 0 && pgq_rotation_is_readable(item->value));
+		(with_secrets && strcmp(item->name, PGQ_ITEM_SECRETS) == 0 &&
+		 pgq_rotation_is_readable(item->value));
 }
 
 /*
  * Serialize, one per line, those configuration items that must be tried on one member before they
- * are distributed.
+ * are distributed.  The secrets are included only if with_secrets is true.
  */
 static char *
-serialize_testable_items(const List *all)
+serialize_testable_items(const List *all, bool with_secrets)
 {
 	StringInfoData text;
 	ListCell   *cell;
@@ -374,7 +371,7 @@ serialize_testable_items(const List *all)
 	{
 		const PgqBroadcastItem *item = lfirst(cell);
 
-		if (needs_canary_test(item))
+		if (needs_canary_test(item, with_secrets))
 			pgq_broadcast_append_item(&text, item);
 	}
 	return text.data;
@@ -416,10 +413,14 @@ pgq_canary_test_change(const char *payload)
 	const QuorumMemberView *member = NULL;
 	char		reason[QUORUM_REASON_SIZE] = "";
 	CanaryResult outcome = CANARY_NOT_TESTED;
+	const List *all = pgq_broadcast_parse_items(pstrdup(payload));
 
-	payload = serialize_testable_items(pgq_broadcast_parse_items(pstrdup(payload)));
+	/* The end of a rotation only removes its item, which changes no file. */
+	bool		rotates = pgq_broadcast_find_item(all, PGQ_ITEM_SECRETS) != NULL;
+
+	payload = serialize_testable_items(all, rotates);
 	if (!pgq_shmem_copy_view(&view) ||
-		strcmp(payload, serialize_testable_items(pgq_broadcast_last_items())) == 0)
+		strcmp(payload, serialize_testable_items(pgq_broadcast_last_items(), rotates)) == 0)
 		return;
 	validate_change_on_leader(pgq_broadcast_parse_items(pstrdup(payload)));
 	for (int i = 0; i < view.member_count && outcome == CANARY_NOT_TESTED; i++)
