@@ -124,7 +124,6 @@ collect_events(const Survey *survey, double since, Event **events, bool *missing
 {
 	PGconn	   *conns[MEMBERS_MAX];
 	PGresult   *results[MEMBERS_MAX];
-	QueryTiming spans[MEMBERS_MAX];
 	int			count = 0;
 	const char *sql = psprintf(
 		"SELECT extract(epoch FROM h.at) AS epoch, h.event, h.term, h.node, h.detail, h.phase_ms,"
@@ -133,9 +132,8 @@ collect_events(const Survey *survey, double since, Event **events, bool *missing
 		" FROM quorum.history h CROSS JOIN quorum.status s"
 		" WHERE h.at OPERATOR(pg_catalog.>=) pg_catalog.to_timestamp(%.6f)", since);
 
-	for (int i = 0; i < survey->count; i++)
-		conns[i] = survey->members[i].endpoint != NULL ? survey->members[i].endpoint->conn : NULL;
-	query_in_parallel(conns, survey->count, sql, survey->spec->timeout_ms, results, spans);
+	survey_get_connections(survey, conns);
+	query_in_parallel(conns, survey->count, sql, survey->spec->timeout_ms, results);
 	for (int i = 0; i < survey->count; i++)
 		count += results[i] != NULL ? PQntuples(results[i]) : 0;
 	*events = pg_malloc0((count + 1) * sizeof(Event));

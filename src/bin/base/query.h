@@ -43,15 +43,10 @@ extern bool sql_get_optional_value(PGconn *conn, const char *sql, char **value);
 extern bool sql_exec_statements_from_query(PGconn *source, const char *sql, int count,
 										   const char *const *values, PGconn *conn);
 
-/* When a query was sent and when its result arrived, in Unix time on this host. */
-typedef struct QueryTiming
-{
-	double		begin;
-	double		end;
-} QueryTiming;
-
+extern void query_each(PGconn *const *conns, int conn_count, const char *sql, int count,
+					   const char *const *values, int timeout_ms, PGresult **results);
 extern void query_in_parallel(PGconn *const *conns, int count, const char *sql, int timeout_ms,
-							  PGresult **results, QueryTiming *timings);
+							  PGresult **results);
 extern void report_sql_error(const PGresult *result);
 extern bool result_check_and_clear(PGresult *result);
 extern bool has_sqlstate(const PGresult *result, const char *sqlstate);

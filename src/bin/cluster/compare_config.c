@@ -224,7 +224,6 @@ check_ident_files(const Survey *survey, PGconn *const *conns, PGresult *const *r
 {
 	PGconn	   *readable[MEMBERS_MAX] = {NULL};
 	PGresult   *mappings[MEMBERS_MAX];
-	QueryTiming ignored[MEMBERS_MAX];
 	const char *skipped = NULL;
 	int			first = -1;
 	bool		equal = true;
@@ -242,8 +241,7 @@ check_ident_files(const Survey *survey, PGconn *const *conns, PGresult *const *r
 		NOT_TESTED("pg_ident.conf of %s was not compared: the current role may not read "
 				   "pg_ident_file_mappings - connect as a superuser with -U, or run \"%s init\" on "
 				   "the leader again", skipped, progname);
-	query_in_parallel(readable, survey->count, mappings_sql, survey->spec->timeout_ms, mappings,
-					  ignored);
+	query_in_parallel(readable, survey->count, mappings_sql, survey->spec->timeout_ms, mappings);
 	for (int i = 0; i < survey->count; i++)
 	{
 		if (mappings[i] != NULL && first < 0)
@@ -266,10 +264,8 @@ void
 compare_member_config(const Survey *survey, PGconn *const *conns, CheckCounts *report)
 {
 	PGresult   *rows[MEMBERS_MAX];
-	QueryTiming ignored[MEMBERS_MAX];
 
-	query_in_parallel(conns, survey->count, build_settings_query(), survey->spec->timeout_ms, rows,
-					  ignored);
+	query_in_parallel(conns, survey->count, build_settings_query(), survey->spec->timeout_ms, rows);
 	for (int i = 0; i < (int) lengthof(comparisons); i++)
 		compare_column(survey, rows, i, report);
 	check_http_ports(survey, rows, report);

@@ -12,9 +12,6 @@
 #include "core/quorum_message.h"
 #include "problems/reason_texts.h"
 
-static const char release_sql[] =
-"SELECT pg_catalog.split_part(quorum.library_version(), ' ', 1) AS release";
-
 /* Return what follows "words" in a reason that any member reports for "member", or NULL. */
 static const char *
 find_in_reported_reasons(const Survey *survey, const Member *member, const char *words)
@@ -40,20 +37,21 @@ member_release_is_rejected(const Survey *survey, const Member *member)
 	return find_in_reported_reasons(survey, member, PGQ_OUTDATED_TEXT) != NULL;
 }
 
-/* Return our connection to the member, or NULL if there is none that may query its release. */
+/* Return our connection to the member if we may query its release and the survey has not. */
 static PGconn *
 conn_for_release(const Member *member)
 {
-	return is_true(member_get_status_view_column(member, "shows_release")) ?
-		member->endpoint->conn : NULL;
+	return is_true(member_get_status_view_column(member, "shows_release")) &&
+		member->endpoint->results[2] == NULL ? member->endpoint->conn : NULL;
 }
 
-/* Return the release that the member's answer to release_sql, or else another member, names. */
+/* Return the release that the member's answer to RELEASE_SQL, or else another member, names. */
 static const char *
 get_release(const Survey *survey, const Member *member, const PGresult *answer)
 {
-	return member->endpoint != NULL ? result_field(answer, 0, "release") :
-		find_in_reported_reasons(survey, member, PGQ_WITNESS_RELEASE_TEXT);
+	if (member->endpoint == NULL)
+		return find_in_reported_reasons(survey, member, PGQ_WITNESS_RELEASE_TEXT);
+	return result_field(answer != NULL ? answer : member->endpoint->results[2], 0, "release");
 }
 
 /*
@@ -66,7 +64,7 @@ member_release_query(const Survey *survey, const Member *member)
 	PGconn	   *conn = conn_for_release(member);
 
 	return get_release(survey, member, conn == NULL ? NULL :
-					   query(conn, release_sql, 0, NULL, survey->spec->timeout_ms, NULL, NULL));
+					   query(conn, RELEASE_SQL, 0, NULL, survey->spec->timeout_ms, NULL, NULL));
 }
 
 static bool
@@ -103,12 +101,10 @@ member_release_add_problems(Survey *survey)
 	PQExpBuffer others = createPQExpBuffer();
 	PGconn	   *conns[MEMBERS_MAX] = {NULL};
 	PGresult   *answers[MEMBERS_MAX];
-	QueryTiming ignored[MEMBERS_MAX];
 
 	for (int i = 0; i < survey->count; i++)
 		conns[i] = conn_for_release(&survey->members[i]);
-	query_in_parallel(conns, survey->count, release_sql, survey->spec->timeout_ms, answers,
-					  ignored);
+	query_in_parallel(conns, survey->count, RELEASE_SQL, survey->spec->timeout_ms, answers);
 	for (int i = 0; i < survey->count; i++)
 	{
 		Member	   *member = &survey->members[i];

@@ -61,8 +61,8 @@ static int	resumer_pipe = -1;
 static PGconn *
 open_console(const char *conninfo)
 {
-	return connect_with(psprintf("connect_timeout=3 fallback_application_name=pg_quorum"
-								 " dbname=pgbouncer %s", conninfo), NULL);
+	return connect_with(psprintf("connect_timeout=%d fallback_application_name=pg_quorum dbname=pgbouncer %s",
+								 3 + link_allowance_seconds(), conninfo), NULL);
 }
 
 /*
@@ -180,7 +180,8 @@ route_reaches_primary(const Route *route, bool no_proxy, bool *direct, char **re
 	static const char sql[] =
 		"SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.host(pg_catalog.inet_server_addr()),"
 		" pg_catalog.inet_server_port()";
-	PGconn	   *conn = connect_with("connect_timeout=2 fallback_application_name=pg_quorum",
+	PGconn	   *conn = connect_with("fallback_application_name=pg_quorum",
+									"connect_timeout", psprintf("%d", 2 + link_allowance_seconds()),
 									"host", route->host, "port", route->port, "user", route->user,
 									"password", route->password, "dbname", route->database,
 									"options", no_proxy ? "-c quorum.connect_to=here" : NULL, NULL);

@@ -169,15 +169,15 @@ static void
 warn_hidden_rules(const Survey *survey, const MemberValues *states, const HbaChange *change)
 {
 	const PGresult *rules = member_settings_reference_rows(survey, states);
-	PGresult   *findings[MEMBERS_MAX] = {NULL};
+	PGconn	   *conns[MEMBERS_MAX] = {NULL};
+	PGresult   *findings[MEMBERS_MAX];
+
+	for (int i = 0; i < survey->count; i++)
+		conns[i] = states->rows[i] != NULL ? survey->members[i].endpoint->conn : NULL;
 
 	/* An error result has no rows. */
-	for (int i = 0; i < survey->count && !interrupted(); i++)
-	{
-		if (states->rows[i] != NULL)
-			findings[i] = query(survey->members[i].endpoint->conn, "SELECT * FROM quorum.get_hidden_hba_rules()",
-								0, NULL, survey->spec->timeout_ms, NULL, NULL);
-	}
+	query_each(conns, survey->count, "SELECT * FROM quorum.get_hidden_hba_rules()", 0, NULL,
+			   survey->spec->timeout_ms, findings);
 	for (int i = 0; i < survey->count; i++)
 	{
 		for (int row = 0; findings[i] != NULL && row < PQntuples(findings[i]); row++)
@@ -257,7 +257,7 @@ commit_change(PGconn *leader, const HbaChange *change, bool moves, int timeout_m
 static int
 change_rules(const CommonOptions *common, const Survey *survey, HbaChange *change)
 {
-	int			timeout_ms = survey->spec->timeout_ms * 3;
+	int			timeout_ms = change_timeout_ms(survey);
 	MemberValues before;
 	MemberValues after;
 	PGresult   *stored;

@@ -41,19 +41,46 @@ COMMON_HELP
 "Exit codes: 0 success, 1 refused or a member is unreachable, 2 no leader,\n"
 "3 no member reachable, 4 invalid options.\n";
 
-/*
- * Return the rotation step in effect on the member: 0 if there is none, or -1 if the member does
- * not respond or the query fails.
- */
-static int
-query_rotation_step(const Member *member, int timeout_ms)
-{
-	PGresult   *result = member->endpoint == NULL ? NULL :
-		query_quietly(member->endpoint->conn, "SELECT quorum.get_rotation_step()", timeout_ms);
-	int			step = PQntuples(result) == 1 ? atoi(PQgetvalue(result, 0, 0)) : -1;
+/* Session on the leader that all steps share; NULL if there is none. */
+static PGconn *leader_session = NULL;
 
-	PQclear(result);
-	return step;
+/* Open leader_session unless it is open.  On failure, returns false with the exit code in *code. */
+static bool
+open_leader_session(const CommonOptions *common, int *code)
+{
+	if (leader_session == NULL)
+		leader_session = leader_connect_for_admin_functions(common, code);
+	return leader_session != NULL;
+}
+
+static void
+close_leader_session(void)
+{
+	PQfinish(leader_session);
+	leader_session = NULL;
+}
+
+/*
+ * Store the rotation step in effect on each member in steps[]: 0 if there is none, or -1 if the
+ * member does not respond or the query fails.  No failure is logged.
+ */
+static void
+query_rotation_steps(const Survey *survey, int *steps)
+{
+	enum pg_log_level level = __pg_log_level;
+	PGconn	   *conns[MEMBERS_MAX];
+	PGresult   *results[MEMBERS_MAX];
+
+	survey_get_connections(survey, conns);
+	pg_logging_set_level(PG_LOG_OFF);
+	query_in_parallel(conns, survey->count, "SELECT quorum.get_rotation_step()",
+					  survey->spec->timeout_ms, results);
+	pg_logging_set_level(level);
+	for (int i = 0; i < survey->count; i++)
+	{
+		steps[i] = results[i] != NULL ? atoi(PQgetvalue(results[i], 0, 0)) : -1;
+		PQclear(results[i]);
+	}
 }
 
 /* Parse an LSN in "%X/%X" form.  Returns 0 for NULL or invalid input. */
@@ -81,7 +108,8 @@ query_leader_flush_lsn(const Survey *survey)
 
 /*
  * Return true if this is a delayed standby that rejects our password but has received the WAL up to
- * LSN "end".  Such a standby counts as having completed the current step of the rotation.
+ * LSN *end, which is set to the leader's position if it is 0.  Such a standby counts as having
+ * completed the current step of the rotation.
  *
  * We cannot query it until it has replayed the last password change, hours later.  However, it
  * applies each rotation step as soon as it receives the WAL, without waiting for replay
@@ -89,32 +117,35 @@ query_leader_flush_lsn(const Survey *survey)
  * sufficient proof.
  */
 static bool
-delayed_standby_received_step(const Member *member, uint64 end)
+delayed_standby_received_step(const Survey *survey, const Member *member, uint64 *end)
 {
-	return end != 0 && member_is_delayed_and_rejects_password(member) &&
-		parse_lsn(member->lsn) >= end;
+	if (!member_is_delayed_and_rejects_password(member))
+		return false;
+	if (*end == 0)
+		*end = query_leader_flush_lsn(survey);
+	return *end != 0 && parse_lsn(member->lsn) >= *end;
 }
 
 /*
  * Return a comma-separated list of the members that have not applied the step, or NULL if all have.
- * "end" is an LSN after the step's WAL record.  For step 0, list the members that are still in an
- * earlier rotation.
+ * For step 0, list the members that are still in an earlier rotation.
  */
 static char *
-list_members_missing_step(const Survey *survey, int step, uint64 end)
+list_members_missing_step(const Survey *survey, int step, uint64 *end)
 {
 	PQExpBuffer names = createPQExpBuffer();
+	int			steps[MEMBERS_MAX];
 
 	if (survey->leader == NULL)
 		return pg_strdup("there is no leader");	/* without a leader the member list is not
 												 * reliable */
+	query_rotation_steps(survey, steps);
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
-		int			taken = strcmp(member->kind, "witness") == 0 ? step :
-			query_rotation_step(member, survey->spec->timeout_ms);
+		int			taken = strcmp(member->kind, "witness") == 0 ? step : steps[i];
 
-		if ((step == 0 ? taken > 0 : taken < step) && !delayed_standby_received_step(member, end))
+		if ((step == 0 ? taken > 0 : taken < step) && !delayed_standby_received_step(survey, member, end))
 			appendPQExpBuffer(names, "%s%s", names->len > 0 ? ", " : "", member->name);
 	}
 	return names->len > 0 ? names->data : NULL;
@@ -128,7 +159,6 @@ list_members_missing_step(const Survey *survey, int step, uint64 end)
 static char *
 deliver_secret(const CommonOptions *common, const Survey *survey)
 {
-	static PGconn *leader = NULL;	/* kept between calls */
 	int			code;
 	PGresult   *result;
 	const char *names;
@@ -136,14 +166,12 @@ deliver_secret(const CommonOptions *common, const Survey *survey)
 
 	if (survey->leader == NULL)
 		return pg_strdup("there is no leader");
-	if (leader == NULL)
-		leader = leader_connect_for_admin_functions(common, &code);
-	if (leader == NULL)
+	if (!open_leader_session(common, &code))
 	{
 		sleep_ms(RECONNECT_DELAY_MS);
 		return pg_strdup("there is no connection to the leader");
 	}
-	result = query_quietly(leader, "SELECT quorum.deliver_secret() AS missing",
+	result = query_quietly(leader_session, "SELECT quorum.deliver_secret() AS missing",
 						   survey->spec->timeout_ms + DELIVERY_TIMEOUT_MS);
 	if (PQresultStatus(result) == PGRES_TUPLES_OK)
 		names = result_field(result, 0, "missing");
@@ -153,8 +181,7 @@ deliver_secret(const CommonOptions *common, const Survey *survey)
 	else
 	{
 		names = "the leader has changed, or does not respond";
-		PQfinish(leader);
-		leader = NULL;
+		close_leader_session();
 	}
 	missing = names != NULL ? pg_strdup(names) : NULL;
 	PQclear(result);
@@ -171,17 +198,19 @@ deliver_secret(const CommonOptions *common, const Survey *survey)
 static char *
 find_joining_host(const Survey *survey)
 {
+	PGconn	   *conns[MEMBERS_MAX];
+	PGresult   *clients[MEMBERS_MAX];
+
+	survey_get_connections(survey, conns);
+	query_each(conns, survey->count, "SELECT pg_catalog.concat_ws(', ', a.client_addr, 'process ' || a.pid)"
+			   " FROM pg_catalog.pg_replication_slots s JOIN pg_catalog.pg_stat_activity a"
+			   " ON a.pid = s.active_pid WHERE s.slot_name ~ '^pg_quorum_join_' AND s.temporary",
+			   0, NULL, survey->spec->timeout_ms, clients);
 	for (int i = 0; i < survey->count; i++)
 	{
-		const Member *member = &survey->members[i];
-		const char *client =
-			query_value_if_possible(member->endpoint, "SELECT pg_catalog.concat_ws(', ', a.client_addr, 'process ' || a.pid)"
-									" FROM pg_catalog.pg_replication_slots s JOIN pg_catalog.pg_stat_activity a"
-									" ON a.pid = s.active_pid WHERE s.slot_name ~ '^pg_quorum_join_' AND s.temporary",
-									survey->spec->timeout_ms);
-
-		if (client != NULL)
-			return psprintf("a new member (%s) that is still copying its data from %s", client, member->name);
+		if (PQntuples(clients[i]) > 0)
+			return psprintf("a new member (%s) that is still copying its data from %s",
+							PQgetvalue(clients[i], 0, 0), survey->members[i].name);
 	}
 	return NULL;
 }
@@ -214,8 +243,8 @@ has_all_connections(const Survey *survey)
 static bool
 wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step, int seconds)
 {
-	int64		deadline = monotonic_ms() + seconds * INT64CONST(1000);
-	uint64		end = query_leader_flush_lsn(*survey);
+	int64		deadline = monotonic_ms() + (seconds + 3 * link_allowance_seconds()) * INT64CONST(1000);
+	uint64		end = 0;
 	bool		waits_for_join;
 	char	   *missing;
 
@@ -226,7 +255,7 @@ wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step,
 
 		waits_for_join = joining != NULL;
 		missing = joining != NULL ? joining :
-			undelivered != NULL ? undelivered : list_members_missing_step(*survey, step, end);
+			undelivered != NULL ? undelivered : list_members_missing_step(*survey, step, &end);
 		if (missing == NULL || monotonic_ms() >= deadline || interrupted())
 			break;
 		pg_usleep(POLL_INTERVAL_MS * 1000);
@@ -234,8 +263,6 @@ wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step,
 			continue;
 		survey_free(*survey);
 		*survey = survey_collect(common);
-		if (end == 0)
-			end = query_leader_flush_lsn(*survey);
 	}
 	if (missing == NULL)
 	{
@@ -258,25 +285,18 @@ wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step,
 	return false;
 }
 
-/*
- * Call quorum.rotate(step) on the leader, and return the exit code.  Connects anew for each step,
- * because the leader may have changed.
- */
+/* Call quorum.rotate(step) on the leader, and return the exit code. */
 static int
 start_step_on_leader(const CommonOptions *common, int step, int timeout_ms)
 {
 	const char *values[] = {psprintf("%d", step)};
-	int			code = EXIT_DEGRADED;
-	PGconn	   *leader = leader_connect_for_admin_functions(common, &code);
-	PGresult   *result;
+	int			code;
 
-	if (leader == NULL)
+	if (!open_leader_session(common, &code))
 		return code;
-	result = leader_execute_change(leader, "SELECT quorum.rotate($1)", 1, values,
-								   timeout_ms + DELIVERY_TIMEOUT_MS);
-	PQclear(result);
-	PQfinish(leader);
-	return result != NULL ? EXIT_FINE : EXIT_DEGRADED;
+	return result_check_and_clear(leader_execute_change(leader_session, "SELECT quorum.rotate($1)", 1, values,
+														timeout_ms + DELIVERY_TIMEOUT_MS)) ?
+		EXIT_FINE : EXIT_DEGRADED;
 }
 
 /*
@@ -298,20 +318,17 @@ start_rotation_to_secret(const CommonOptions *common, const char *secret, int ti
 		"SET auto_explain.log_min_duration = -1",
 		"SET pgaudit.log_parameter = off"
 	};
-	int			code = EXIT_DEGRADED;
-	PGconn	   *leader = leader_connect_for_admin_functions(common, &code);
+	int			code;
 	PGresult   *result = NULL;
 
-	if (leader == NULL)
+	if (!open_leader_session(common, &code))
 		return code;
-
-	if (sql_exec_list(leader, hide_parameters, lengthof(hide_parameters)))
-		result = leader_execute_change(leader, "SELECT quorum.rotate_to($1)", 1, &secret,
+	if (sql_exec_list(leader_session, hide_parameters, lengthof(hide_parameters)))
+		result = leader_execute_change(leader_session, "SELECT quorum.rotate_to($1)", 1, &secret,
 									   timeout_ms + DELIVERY_TIMEOUT_MS);
 	*started = result != NULL && is_true(PQgetvalue(result, 0, 0));
 	code = result != NULL ? EXIT_FINE : EXIT_DEGRADED;
 	PQclear(result);
-	PQfinish(leader);
 	return code;
 }
 
@@ -352,7 +369,7 @@ check_witnesses_can_rotate(const Survey *survey)
 int
 rotation_complete(const CommonOptions *common, Survey **survey, int step, int seconds)
 {
-	int			timeout_ms = (*survey)->spec->timeout_ms * 3;
+	int			timeout_ms = change_timeout_ms(*survey);
 	int			code = EXIT_FINE;
 
 	for (; code == EXIT_FINE && step <= ROTATION_STEPS; step++)
@@ -361,6 +378,7 @@ rotation_complete(const CommonOptions *common, Survey **survey, int step, int se
 			return EXIT_DEGRADED;
 		code = start_step_on_leader(common, step + 1, timeout_ms);
 	}
+	close_leader_session();
 	return code;
 }
 
@@ -371,9 +389,11 @@ rotation_complete(const CommonOptions *common, Survey **survey, int step, int se
 int
 rotation_complete_if_begun(const CommonOptions *common, Survey **survey, int seconds, bool *begun)
 {
-	int			step = (*survey)->leader != NULL ?
-		query_rotation_step((*survey)->leader, (*survey)->spec->timeout_ms) : 0;
+	int			steps[MEMBERS_MAX];
+	int			step;
 
+	query_rotation_steps(*survey, steps);
+	step = (*survey)->leader != NULL ? steps[(*survey)->leader - (*survey)->members] : 0;
 	*begun = step > 0;
 	return *begun ? rotation_complete(common, survey, step, seconds) : EXIT_FINE;
 }
@@ -398,7 +418,7 @@ run_rotation(const CommonOptions *common, const char *secret, int seconds, bool 
 {
 	CommonOptions rotating = *common;
 	Survey	   *survey = survey_collect_or_exit(common);
-	int			timeout_ms = survey->spec->timeout_ms;
+	int			timeout_ms = change_timeout_ms(survey);
 	bool		resumed;
 	bool		started = true;
 	int			code;
@@ -415,8 +435,8 @@ run_rotation(const CommonOptions *common, const char *secret, int seconds, bool 
 		return resumed ? EXIT_FINE : EXIT_DEGRADED;
 	if (!rotation_wait_for_previous(&rotating, &survey, seconds))
 		return EXIT_DEGRADED;
-	code = secret == NULL ? start_step_on_leader(&rotating, 1, timeout_ms * 3) :
-		start_rotation_to_secret(&rotating, secret, timeout_ms * 3, &started);
+	code = secret == NULL ? start_step_on_leader(&rotating, 1, timeout_ms) :
+		start_rotation_to_secret(&rotating, secret, timeout_ms, &started);
 	if (code == EXIT_FINE && !started)
 		puts("the cluster already uses this secret");
 	return code == EXIT_FINE && started ? rotation_complete(&rotating, &survey, 1, seconds) : code;

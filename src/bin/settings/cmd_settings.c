@@ -14,6 +14,7 @@
 #define ALL_ROLES			"all roles"	/* names a setting of ALTER ROLE ALL */
 #define ALIGNED_WIDTH_MAX	50	/* longer settings do not widen the other rows of the list */
 #define APPLY_TIMEOUT_MS	5000	/* how long to wait for the members to apply a change */
+#define SETTING_TEST_MS		1000	/* the leader runs a trial start for each setting */
 
 /* The change requested on the command line. */
 typedef struct Change
@@ -227,22 +228,12 @@ validate_change_on_members(const Survey *survey, const Change *change)
 static bool
 change_needs_restart(const Survey *survey, const Change *change)
 {
-	static const char *const sql =
-		"SELECT FROM pg_catalog.pg_settings WHERE context OPERATOR(pg_catalog.=) 'postmaster'"
-		" AND pg_catalog.lower(name) OPERATOR(pg_catalog.=) pg_catalog.lower($1)";
-	bool		found = false;
+	const char *names[] = {build_array_literal(change->settings.names, change->settings.count),
+	build_array_literal(change->resets, change->reset_count)};
 
-	for (int i = 0; i < change->settings.count + change->reset_count && !found; i++)
-	{
-		const char *values[] = {i < change->settings.count ? change->settings.names[i] :
-		change->resets[i - change->settings.count]};
-		PGresult   *result = query_checked(survey->reference->conn, sql, 1, values,
-										   survey->spec->timeout_ms);
-
-		found = result != NULL && PQntuples(result) > 0;
-		PQclear(result);
-	}
-	return found;
+	return query_value(survey->reference->conn, "SELECT name FROM pg_settings, unnest($1::text[] || $2::text[]) AS given"
+					   " WHERE context = 'postmaster' AND lower(name) = lower(given)",
+					   2, names, survey->spec->timeout_ms) != NULL;
 }
 
 static bool
@@ -349,36 +340,38 @@ warn_about_witness_settings(const Survey *survey, const Change *change)
 	}
 }
 
+/* Like leader_execute_change(), but return only whether the statement has succeeded. */
+static bool
+execute_change(PGconn *leader, const char *sql, int count, const char *const *values, int timeout_ms)
+{
+	return result_check_and_clear(leader_execute_change(leader, sql, count, values, timeout_ms));
+}
+
 /*
- * Apply all new values and resets in one transaction on the leader.  Returns false after printing
- * an error.
+ * Apply all new values and resets in one transaction on the leader.  Without resets, that is a
+ * single statement.  Returns false after printing an error.
  */
 static bool
 commit_change(PGconn *leader, const Change *change, int timeout_ms)
 {
-	PGresult   *result = query_checked(leader, "BEGIN", 0, NULL, timeout_ms);
+	const char *settings[] = {build_array_literal(change->settings.names, change->settings.count),
+	build_array_literal(change->settings.values, change->settings.count), change->member};
+	bool		done = change->reset_count == 0 || query_command(leader, "BEGIN", 0, NULL, timeout_ms);
 
-	for (int i = 0; i < change->settings.count + change->reset_count && result != NULL; i++)
+	if (done && change->settings.count > 0)
+		done = execute_change(leader, "SELECT quorum.settings_set(name, value, $3)"
+							  " FROM unnest($1::text[], $2::text[]) AS given(name, value)", 3, settings, timeout_ms);
+	for (int i = 0; done && i < change->reset_count; i++)
 	{
-		bool		reset = i >= change->settings.count;
-		const char *values[] = {reset ? change->resets[i - change->settings.count] :
-			change->settings.names[i], reset ? NULL : change->settings.values[i], change->member};
+		const char *reset[] = {change->resets[i], change->member};
 
-		if (reset && is_reset_redundant(leader, values[0], change->member, timeout_ms))
-		{
-			printf("%s is not set%s%s\n", values[0], change->member != NULL ? " for " : "",
+		if (is_reset_redundant(leader, reset[0], change->member, timeout_ms))
+			printf("%s is not set%s%s\n", reset[0], change->member != NULL ? " for " : "",
 				   change->member != NULL ? change->member : "");
-			continue;
-		}
-		PQclear(result);
-		result = leader_execute_change(leader, "SELECT quorum.settings_set($1, $2, $3)", 3, values, timeout_ms);
+		else
+			done = execute_change(leader, "SELECT quorum.settings_set($1, NULL, $2)", 2, reset, timeout_ms);
 	}
-	if (result == NULL)
-		return false;
-	PQclear(result);
-	result = leader_execute_change(leader, "COMMIT", 0, NULL, timeout_ms);
-	PQclear(result);
-	return result != NULL;
+	return done && (change->reset_count == 0 || execute_change(leader, "COMMIT", 0, NULL, timeout_ms));
 }
 
 /*
@@ -425,7 +418,8 @@ show_or_change_settings(const CommonOptions *common, Change *change)
 	if (leader == NULL)
 		return code;
 	member_settings_poll_until_converged(survey, &settings_query, 0, &states);
-	if (!commit_change(leader, change, survey->spec->timeout_ms * 3))
+	if (!commit_change(leader, change,
+					   change_timeout_ms(survey) + change->settings.count * SETTING_TEST_MS))
 		return EXIT_DEGRADED;
 	PQfinish(leader);
 	print_changed_names(survey, &states, change);

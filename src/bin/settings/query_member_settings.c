@@ -261,14 +261,15 @@ member_settings_poll_until_converged(const Survey *survey, const MemberValuesQue
 {
 	int64		deadline = monotonic_ms() + wait_ms;
 	PGconn	   *conns[MEMBERS_MAX];
-	QueryTiming spans[MEMBERS_MAX];
 	bool		announced = false;
 
 	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
 
-		states->delayed[i] = member_query_is_delayed(survey, member);
+		/* The survey is conclusive for the leader and for a standby that streams. */
+		states->delayed[i] = !member->accepts_writes &&
+			(!member->streaming || member_is_delayed(member)) && member_query_is_delayed(survey, member);
 		conns[i] = member->endpoint != NULL && !states->delayed[i] ? member->endpoint->conn : NULL;
 	}
 	for (;;)
@@ -278,7 +279,7 @@ member_settings_poll_until_converged(const Survey *survey, const MemberValuesQue
 		bool		all;
 
 		query_in_parallel(conns, survey->count, queries->table_sql, survey->spec->timeout_ms,
-						  states->rows, spans);
+						  states->rows);
 		rows = member_settings_reference_rows(survey, states);
 		for (int i = 0; i < survey->count && rows != NULL && PQntuples(rows) > 0; i++)
 		{
@@ -339,13 +340,20 @@ read_input_file_or_exit(const char *path)
 	return text;
 }
 
-/* Run a validation query on one member.  Returns false after printing an error if it fails. */
-static bool
-validate_on_member(const Member *member, const char *sql, int count, const char *const *values,
-				   int timeout_ms)
+/*
+ * Return the timeout for a cluster-wide change.  The leader first tests it, for which it may log in
+ * to every member, and twice more to the one that applies it.
+ */
+int
+change_timeout_ms(const Survey *survey)
 {
-	PGresult   *result = query(member->endpoint->conn, sql, count, values, timeout_ms, NULL, NULL);
+	return 3 * survey->spec->timeout_ms + (survey->count + 2) * link_allowance_seconds() * 1000;
+}
 
+/* Check a member's result of a validation query.  Returns false after printing an error. */
+static bool
+check_validation_result(const Member *member, const PGresult *result)
+{
 	if (result == NULL || PQresultStatus(result) == PGRES_TUPLES_OK)
 		return result != NULL;
 	if (has_sqlstate(result, "42883"))
@@ -368,7 +376,10 @@ bool
 validate_on_members(const Survey *survey, const char *only, const char *sql, int count,
 					const char *const *values)
 {
-	for (int i = 0; i < survey->count && !interrupted(); i++)
+	PGconn	   *conns[MEMBERS_MAX] = {NULL};
+	PGresult   *results[MEMBERS_MAX];
+
+	for (int i = 0; i < survey->count; i++)
 	{
 		const Member *member = &survey->members[i];
 
@@ -378,7 +389,13 @@ validate_on_members(const Survey *survey, const char *only, const char *sql, int
 			warn_not_queried(survey, member,
 							 psprintf("; it will test the change %s, and apply it only if the test succeeds",
 									  member->denied ? "itself" : "when it is back"));
-		else if (!validate_on_member(member, sql, count, values, survey->spec->timeout_ms * 3))
+		else
+			conns[i] = member->endpoint->conn;
+	}
+	query_each(conns, survey->count, sql, count, values, survey->spec->timeout_ms * 3, results);
+	for (int i = 0; i < survey->count; i++)
+	{
+		if (conns[i] != NULL && !check_validation_result(&survey->members[i], results[i]))
 			return false;
 	}
 	return !interrupted();

@@ -55,6 +55,8 @@ extern char *build_array_literal(const char *const *values, int count);
 
 extern char *read_input_file_or_exit(const char *path);
 
+extern int	change_timeout_ms(const Survey *survey);
+
 extern bool validate_on_members(const Survey *survey, const char *only, const char *sql, int count,
 								const char *const *values);
 
