@@ -180,11 +180,12 @@ WHERE slot_type = 'logical' AND NOT temporary AND NOT pg_is_in_recovery()
 	AND NOT coalesce((to_jsonb(s) ->> 'failover')::bool, false)
 	AND current_setting('quorum.keep_logical_slots', true) = 'off'
 UNION ALL
+-- A slow link also delays a message, so each side reports only one that arrived before it was sent.
 SELECT 'warning', 'clocks', format('the clocks of this member and of its leader differ by %s s',
-		abs(round(extract(epoch FROM last_msg_receipt_time - last_msg_send_time)))),
+		round(extract(epoch FROM last_msg_send_time - last_msg_receipt_time))),
 	NULL, 'Synchronize the clocks, for example with NTP. Otherwise now() jumps when the leader changes.'
 FROM pg_stat_wal_receiver
-WHERE abs(extract(epoch FROM last_msg_receipt_time - last_msg_send_time)) > 5
+WHERE last_msg_send_time > last_msg_receipt_time + interval '5 s'
 UNION ALL
 SELECT 'warning', 'clocks', format('the clock of %s is ahead by at least %s s', application_name,
 		round(extract(epoch FROM reply_time - clock_timestamp()))),
