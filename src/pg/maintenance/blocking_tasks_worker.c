@@ -9,6 +9,8 @@
  */
 #include "postgres.h"
 
+#include <unistd.h>
+
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
@@ -18,6 +20,7 @@
 
 #include "base/background_worker.h"
 #include "base/database_list_file.h"
+#include "base/files.h"
 #include "base/server_log_trim.h"
 #include "base/shmem.h"
 #include "commit/switchover_target_connectable.h"
@@ -116,6 +119,47 @@ report_follow_problem_to_leader(void)
 		pgq_rejoin_peer_init_conninfo(&source, leader.name, leader.host, leader.pg_port) &&
 		pgq_rejoin_peer_query_leader_status(&source, &facts, error) != PGQ_SOURCE_NO_LEADER)
 		pgq_write_stream_failure_to_leader_log(&source, reason);
+}
+
+/* ---- keeping a failed probe through a restart ---- */
+
+#define FAILED_PROBE_FILE	"pg_quorum/pgsql_tmp.failed_probe"
+
+/* Store the latest probe result if it has a failure, and otherwise remove the stored one. */
+static void
+save_failed_probe(void)
+{
+	static PgqProbeResult result;
+
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	result = pgq_shared->probe_result;
+	LWLockRelease(pgq_shared->lock);
+	if (pgq_connection_probe_has_failed(&result))
+		(void) pgq_file_try_replace(FAILED_PROBE_FILE, (const char *) &result, sizeof(result));
+	else
+		(void) unlink(FAILED_PROBE_FILE);
+}
+
+/*
+ * If the last probe before this start has failed, report this server's own faults again, and repeat
+ * the probe at once.  Every former leader restarts, and would otherwise seem healthy for a minute.
+ */
+static void
+restore_failed_probe(void)
+{
+	static PgqProbeResult saved[2];	/* the second one detects a longer file */
+
+	/* Without hot standby, no probe would correct the result. */
+	if (!EnableHotStandby ||
+		pgq_file_read(FAILED_PROBE_FILE, (char *) saved, sizeof(saved)) != sizeof(saved[0]))
+		return;
+	saved->started_at = 0;
+	saved->count = 0;			/* these would influence an election */
+	LWLockAcquire(pgq_shared->lock, LW_EXCLUSIVE);
+	if (pgq_shared->probe_result.started_at == 0)
+		pgq_shared->probe_result = *saved;
+	LWLockRelease(pgq_shared->lock);
+	pgq_maintenance_probe_soon();
 }
 
 /* ---- scheduling and main function ---- */
@@ -222,12 +266,16 @@ due_probe_tasks(void)
 	static uint64 first_call_at = 0;
 	static uint64 failing_since = 0;
 	uint64		now = pgq_now_mono();
-	int			tasks = (int) pg_atomic_exchange_u32(&pgq_shared->probe_soon, 0);
+	int			tasks;
 	uint64		last_at;
 	uint64		due_at;
 
 	if (first_call_at == 0)
+	{
 		first_call_at = now;
+		restore_failed_probe();
+	}
+	tasks = (int) pg_atomic_exchange_u32(&pgq_shared->probe_soon, 0);
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	last_at = pgq_shared->probe_result.started_at;
 	if (!pgq_connection_probe_has_failed(&pgq_shared->probe_result))
@@ -317,6 +365,8 @@ pgq_maintenance_main(Datum arg)
 		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_ALL);
 	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_ROTATING)
 		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_ROTATING);
+	if (DatumGetInt32(arg) & (PGQ_TASK_PROBE_ALL | PGQ_TASK_PROBE_ROTATING))
+		save_failed_probe();
 	if (DatumGetInt32(arg) & PGQ_TASK_ROLLBACK_LISTS)
 		pgq_rollback_make_lists();
 
