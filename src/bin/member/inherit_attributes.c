@@ -75,7 +75,7 @@ attributes_file_path(const Clone *clone)
 {
 	char	   *beside = psprintf("%s.%s.replacing", clone->server.directory, clone->name);
 	char		home[MAXPGPATH];
-	char	   *in_home = get_home_path(home) ? psprintf("%s%s", home, last_dir_separator(beside)) : beside;
+	char	   *in_home = get_home_path(home) ? psprintf("%s%s", home, strrchr(beside, '/')) : beside;
 
 	return file_permits(in_home, F_OK) || !file_permits(parent_directory(beside), W_OK) ?
 		in_home : beside;
