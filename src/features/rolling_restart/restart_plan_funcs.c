@@ -35,6 +35,7 @@
 #include "base/guc.h"
 #include "boot/boot.h"
 #include "features/settings/settings.h"
+#include "preflight/preflight.h"
 #include "rolling_restart.h"
 #include "sql/sql.h"
 
@@ -95,6 +96,7 @@ static void
 detect_limit_changes(bool *larger, bool *smaller)
 {
 	ConfigVariable *settings = pgq_config_read_for_next_start();
+	ConfigVariable *pending = pgq_config_list_pending_restart();
 
 	*larger = *smaller = false;
 	for (int i = 0; i < PGQ_RECOVERY_SETTINGS; i++)
@@ -104,7 +106,7 @@ detect_limit_changes(bool *larger, bool *smaller)
 		int			now = atoi(GetConfigOption(name, false, false));
 		int			next;
 
-		if (value == NULL || !parse_int(value, &next, 0, NULL))
+		if (!pgq_config_list_has(pending, name) || !parse_int(value, &next, 0, NULL))
 			continue;
 		*larger |= next > now;
 		*smaller |= next < now;
@@ -247,6 +249,9 @@ choose_members(RollingPlan *plan, ArrayType *names)
  *
  * This also applies if the original leader is elected again, after it has restarted for its own
  * step but before that step was marked done.
+ *
+ * If the chosen standby leads and still has the higher value, a library enforces that value.  A new
+ * plan would then fail in the same way, without end.
  */
 void
 pgq_rolling_replan_if_lowering_limits(const QuorumView *view)
@@ -262,7 +267,7 @@ pgq_rolling_replan_if_lowering_limits(const QuorumView *view)
 	bool		smaller;
 
 	detect_limit_changes(&larger, &smaller);
-	if (!smaller)
+	if (!smaller || pgq_fallback_is_lowering_limits())
 		return;
 	if (SPI_execute(psprintf(sql, unfinished, quote_literal_cstr(pgq_node_name),
 							 (uint32) (pgq_shared->boot_nonce >> 32),
@@ -391,8 +396,7 @@ static bool
 is_held_up_by_wal(const ConfigVariable *settings, const ConfigVariable *pending)
 {
 	bool		raised = pgq_recovery_keeps(pending->name) ||
-		(strcmp(PGQ_ORIGINS_SETTING, pending->name) == 0 &&
-		 pgq_find_setting(pending->name)->source == PGC_S_OVERRIDE);
+		(strcmp(PGQ_ORIGINS_SETTING, pending->name) == 0 && pgq_config_is_raised(pending->name));
 	const char *value = pgq_config_find_value(settings, pending->name);
 	int			next;
 

@@ -25,6 +25,9 @@
 /* The options "-c name=value" of the next start.  Children inherit them from the postmaster. */
 static ConfigVariable *command_line = NULL;
 
+/* The settings that pgq_config_raise() has overridden.  Children inherit the list too. */
+static ConfigVariable *raised = NULL;
+
 /*
  * Return true, with errno set, if postgresql.auto.conf exists but this server cannot read it.
  * PostgreSQL would continue as if the file did not exist.
@@ -94,14 +97,13 @@ boot_value_string(const struct config_generic *guc)
 }
 
 /*
- * Return true if the current value came from a configuration file, or is an integer that this
- * library has overridden (see recovery_settings.c).
+ * Return true if the current value came from a configuration file, or if pgq_config_raise() has
+ * overridden it.
  */
 static bool
 is_from_file_or_override(const struct config_generic *guc)
 {
-	return guc->source == PGC_S_FILE ||
-		(guc->source == PGC_S_OVERRIDE && guc->vartype == PGC_INT);
+	return guc->source == PGC_S_FILE || pgq_config_is_raised(guc->name);
 }
 
 /*
@@ -311,28 +313,41 @@ pgq_config_get_next_start_bool(const ConfigVariable *settings, const char *name,
 }
 
 /*
- * Return true if the value asks PostgreSQL to choose a buffer size itself: wal_buffers = -1, or 0
- * for the SLRU buffer settings of PostgreSQL 17 and later.
+ * Override an integer setting with a higher value, and log the reason.  Called in the postmaster.
  */
-static bool
-is_auto_sized_buffers(const struct config_generic *guc, const char *value)
+void
+pgq_config_raise(const char *name, int value, const char *reason)
 {
-	return strstr(guc->name, "_buffers") != NULL &&
-		(strcmp(value, "-1") == 0 || strcmp(value, "0") == 0);
+	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
+
+	ereport(LOG,
+			(errmsg("quorum: raising \"%s\" to %d from its configured value %s", name, value,
+					GetConfigOption(name, false, false)),
+			 errdetail("%s", reason)));
+	raised = pgq_config_prepend(name, psprintf("%d", value), raised);
+	MemoryContextSwitchTo(caller);
+	SetConfigOption(name, raised->value, PGC_POSTMASTER, PGC_S_OVERRIDE);
+}
+
+/* Return true if pgq_config_raise() has overridden the setting. */
+bool
+pgq_config_is_raised(const char *name)
+{
+	return pgq_config_list_has(raised, name);
 }
 
 /*
  * Return true if a difference between the file and the value in effect does not call for a restart.
- * That holds for command-line settings, which a restart keeps, and for values that PostgreSQL
- * overrides, such as paths and auto-sized buffers.  Integers that this library has raised (see
- * recovery_settings.c) are still compared.
+ * That holds for command-line settings, which a restart keeps, and for values that PostgreSQL or
+ * another library overrides.  They override an integer if the file leaves the choice to them, as
+ * with wal_buffers = -1, or with max_prepared_transactions = 0 under Citus.
  */
 static bool
 is_unaffected_by_files(const struct config_generic *guc, const char *value)
 {
-	return guc->source == PGC_S_ARGV ||
-		(guc->source == PGC_S_OVERRIDE &&
-		 (guc->vartype != PGC_INT || is_auto_sized_buffers(guc, value)));
+	if (guc->source != PGC_S_OVERRIDE || pgq_config_is_raised(guc->name))
+		return guc->source == PGC_S_ARGV;
+	return guc->vartype != PGC_INT || strcmp(value, boot_value_string(guc)) == 0;
 }
 
 /*

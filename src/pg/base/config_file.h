@@ -36,6 +36,8 @@ extern int	pgq_config_get_next_start_int(const ConfigVariable *settings, const c
 extern bool pgq_config_get_next_start_bool(const ConfigVariable *settings, const char *name,
 										   bool fallback);
 
+extern void pgq_config_raise(const char *name, int value, const char *reason);
+extern bool pgq_config_is_raised(const char *name);
 extern ConfigVariable *pgq_config_list_pending_restart(void);
 
 extern void pgq_config_update_auto_file(const ConfigVariable *changes);

@@ -21,6 +21,7 @@
 #include "miscadmin.h"
 #include "utils/guc.h"
 
+#include "base/config_file.h"
 #include "base/files.h"
 #include "base/log_event_watch.h"
 #include "base/shmem.h"
@@ -65,16 +66,9 @@ pgq_recovery_settings_init(void)
 	(void) read_needed(needed);
 	for (int i = 0; i < PGQ_RECOVERY_SETTINGS; i++)
 	{
-		char		value[16];
-
-		if (in_force(i) >= needed[i])
-			continue;
-		ereport(LOG,
-				(errmsg("quorum: raising \"%s\" to %d from its configured value %d", pgq_recovery_settings[i],
-						needed[i], in_force(i)),
-				 errdetail("On a standby, this setting must be at least as high as on the primary.")));
-		snprintf(value, sizeof(value), "%d", needed[i]);
-		SetConfigOption(pgq_recovery_settings[i], value, PGC_POSTMASTER, PGC_S_OVERRIDE);
+		if (in_force(i) < needed[i])
+			pgq_config_raise(pgq_recovery_settings[i], needed[i],
+							 "On a standby, this setting must be at least as high as on the primary.");
 	}
 }
 

@@ -18,6 +18,7 @@
 #include "utils/guc.h"
 
 #include "base/compat.h"
+#include "base/config_file.h"
 #include "base/files.h"
 #include "base/log_event_watch.h"
 #include "base/shmem.h"
@@ -81,11 +82,7 @@ pgq_raise_replication_origin_limit_if_needed(void)
 						   CAPACITY_MAX);
 	if (pgq_file_read(CAPACITY_FILE, text, sizeof(text)) > 0)
 		needed = Max(needed, Min(atoi(text), CAPACITY_MAX));
-	if (current_origin_capacity() >= needed || !pgq_recovery_settings_are_managed())
-		return;
-	ereport(LOG,
-			(errmsg("quorum: raising \"%s\" to %d from its configured value %d", PGQ_ORIGINS_SETTING, needed, current_origin_capacity()),
-			 errdetail("The WAL uses more replication origins than the configured value allows.")));
-	snprintf(text, sizeof(text), "%d", needed);
-	SetConfigOption(PGQ_ORIGINS_SETTING, text, PGC_POSTMASTER, PGC_S_OVERRIDE);
+	if (current_origin_capacity() < needed && pgq_recovery_settings_are_managed())
+		pgq_config_raise(PGQ_ORIGINS_SETTING, needed,
+						 "The WAL uses more replication origins than the configured value allows.");
 }
