@@ -151,7 +151,9 @@ pgq_reject_mismatched_replication_password(const char *role, const char *new_pas
 			 errdetail("The members connect to each other with the password in %s. The new "
 					   "password differs from that one, so no standby could replicate from the "
 					   "next leader.", source),
-			 errhint("Run \"pg_quorum rotate -D %s\" to change the password on all members.", DataDir)));
+			 errhint("Run \"pg_quorum rotate -D %s\" to change the password on all members. "
+					 "If Citus copies the role from another cluster, create Citus in a database "
+					 "other than that of \"pg_quorum init\".", DataDir)));
 }
 
 /*
