@@ -1,16 +1,15 @@
 # Alerts for a pg_quorum cluster; docs/monitoring.md tells how to load them.
-# Every member and every witness is a target of one job, here "pg_quorum".  With several clusters
-# give each target a label "cluster", and replace "by (job" with "by (cluster".  runbook_url is a page of
-# this manual: put the address in front of it where your copy can be read.
+# Every member and witness is a target of a job whose name begins with "pg_quorum".  Clusters are told apart by
+# their job, or by a label "cluster".  runbook_url is a page of this manual: put the address of your copy in front of it.
 groups:
   - name: pg_quorum
     rules:
       - alert: QuorumNoPrimary
         # Servers that are down have no metrics: the job itself says so then, or is gone.
         expr: >-
-          sum by (job) (pg_quorum_serves) == 0
-          or max by (job) (up{job="pg_quorum"}) == 0
-          or absent(up{job="pg_quorum"})
+          sum by (job, cluster) (pg_quorum_serves) == 0
+          or max by (job, cluster) (up{job=~"pg_quorum.*"}) == 0
+          or absent(up{job=~"pg_quorum.*"})
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -19,16 +18,16 @@ groups:
           runbook_url: docs/runbook.md#quorumnoprimary
 
       - alert: QuorumTwoPrimaries
-        expr: sum by (job) (pg_quorum_serves) > 1
+        expr: sum by (job, cluster) (pg_quorum_serves) > 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Two servers of one job accept writes.
+          summary: Two servers of one cluster accept writes.
           description: Either two clusters share a Prometheus job without a label that distinguishes them, or an old leader is still running after "pg_quorum force" (split brain).
           runbook_url: docs/runbook.md#quorumtwoprimaries
 
       - alert: QuorumNodeDown
-        expr: up{job="pg_quorum"} == 0
+        expr: up{job=~"pg_quorum.*"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -36,7 +35,7 @@ groups:
           runbook_url: docs/runbook.md#quorumnodedown
 
       - alert: QuorumVoterLost
-        expr: max by (job) (pg_quorum_voters - pg_quorum_voters_reachable and on (job, instance) pg_quorum_serves == 1) > 0
+        expr: max by (job, cluster) (pg_quorum_voters - pg_quorum_voters_reachable and on (job, cluster, instance) pg_quorum_serves == 1) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -44,8 +43,17 @@ groups:
           description: If one more fails, the cluster may stop.
           runbook_url: docs/runbook.md#quorumvoterlost
 
+      - alert: QuorumDegraded
+        expr: max by (job, cluster) (pg_quorum_cluster_health and on (job, cluster, instance) pg_quorum_serves == 1) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster has been degraded for five minutes.
+          description: Another failure may stop it. Run "pg_quorum status" on any member for the cause and the fix.
+          runbook_url: docs/runbook.md#quorumdegraded
+
       - alert: QuorumCheckError
-        expr: max by (job, instance, topic) (pg_quorum_check_findings{severity="error"}) > 0
+        expr: max by (job, cluster, instance, topic) (pg_quorum_check_findings{severity="error"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -63,7 +71,7 @@ groups:
           runbook_url: docs/runbook.md#quorumcheckstopped
 
       - alert: QuorumCheckWarning
-        expr: max by (job, instance, topic) (pg_quorum_check_findings{severity="warning"}) > 0
+        expr: max by (job, cluster, instance, topic) (pg_quorum_check_findings{severity="warning"}) > 0
         for: 1h
         labels: {severity: info}
         annotations:
@@ -72,7 +80,7 @@ groups:
           runbook_url: docs/runbook.md#quorumcheckwarning
 
       - alert: QuorumMemberBehind
-        expr: max by (job, member) (pg_quorum_member_lag_bytes and on (job, instance) pg_quorum_serves == 1) > 256 * 1024 * 1024
+        expr: max by (job, cluster, member) (pg_quorum_member_lag_bytes and on (job, cluster, instance) pg_quorum_serves == 1) > 256 * 1024 * 1024
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -80,7 +88,7 @@ groups:
           runbook_url: docs/runbook.md#quorummemberbehind
 
       - alert: QuorumMemberReceivesNoWal
-        expr: min by (job, member) (pg_quorum_member_receives_wal and on (job, instance) pg_quorum_serves == 1) == 0
+        expr: min by (job, cluster, member) (pg_quorum_member_receives_wal and on (job, cluster, instance) pg_quorum_serves == 1) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -89,7 +97,7 @@ groups:
           runbook_url: docs/runbook.md#quorummemberreceivesnowal
 
       - alert: QuorumSlotLow
-        expr: min by (job, member) (pg_quorum_slot_remaining_seconds and on (job, instance) pg_quorum_serves == 1) < 2 * 24 * 3600
+        expr: min by (job, cluster, member) (pg_quorum_slot_remaining_seconds and on (job, cluster, instance) pg_quorum_serves == 1) < 2 * 24 * 3600
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -98,7 +106,7 @@ groups:
           runbook_url: docs/runbook.md#quorumslotlow
 
       - alert: QuorumMemberDiverged
-        expr: max by (job, member) (pg_quorum_member_diverged) == 1
+        expr: max by (job, cluster, member) (pg_quorum_member_diverged) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -107,7 +115,7 @@ groups:
           runbook_url: docs/runbook.md#quorummemberdiverged
 
       - alert: QuorumMemberDamaged
-        expr: max by (job, member) (pg_quorum_member_damaged) == 1
+        expr: max by (job, cluster, member) (pg_quorum_member_damaged) == 1
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -115,8 +123,19 @@ groups:
           description: It has an invalid page or WAL record, lacks a file, or has another collation library. "pg_quorum check" names the cause and the repair, usually "pg_quorum rejoin --clone".
           runbook_url: docs/runbook.md#quorummemberdamaged
 
+      - alert: QuorumFailover
+        # increase() misses a server that restarts, and wins again before the next scrape.
+        expr: >-
+          max by (job, cluster) (increase(pg_quorum_unplanned_elections_won_total[15m]) > 0
+          or pg_quorum_unplanned_elections_won_total > 0 and resets(pg_quorum_frames_sent_total[15m]) > 0)
+        labels: {severity: warning}
+        annotations:
+          summary: The leader has failed, and a new one was elected.
+          description: The last lines of "pg_quorum history" show the cause, and for how long writes stopped.
+          runbook_url: docs/runbook.md#quorumfailover
+
       - alert: QuorumManyElections
-        expr: sum by (job) (increase(pg_quorum_unplanned_elections_won_total[1h])) > 3
+        expr: sum by (job, cluster) (increase(pg_quorum_unplanned_elections_won_total[1h])) > 3
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} unplanned leader changes within an hour."
@@ -124,7 +143,7 @@ groups:
           runbook_url: docs/runbook.md#quorummanyelections
 
       - alert: QuorumFailoverWithheld
-        expr: sum by (job) (increase(pg_quorum_withheld_failovers_total[1h])) > 0
+        expr: sum by (job, cluster) (increase(pg_quorum_withheld_failovers_total[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: A failover would have happened, but automatic failover is off.
@@ -132,7 +151,7 @@ groups:
           runbook_url: docs/runbook.md#quorumfailoverwithheld
 
       - alert: QuorumPaused
-        expr: max by (job) (pg_quorum_paused) == 1
+        expr: max by (job, cluster) (pg_quorum_paused) == 1
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -140,7 +159,7 @@ groups:
           runbook_url: docs/runbook.md#quorumpaused
 
       - alert: QuorumArchiveFails
-        expr: max by (job) (pg_quorum_archive_failing) == 1
+        expr: max by (job, cluster) (pg_quorum_archive_failing) == 1
         for: 10m
         labels: {severity: critical}
         annotations:
@@ -149,7 +168,7 @@ groups:
           runbook_url: docs/runbook.md#quorumarchivefails
 
       - alert: QuorumArchiveIncomplete
-        expr: max by (job, instance, file) (pg_quorum_archive_incomplete) == 1
+        expr: max by (job, cluster, instance, file) (pg_quorum_archive_incomplete) == 1
         for: 10m
         labels: {severity: critical}
         annotations:
@@ -158,7 +177,7 @@ groups:
           runbook_url: docs/runbook.md#quorumarchiveincomplete
 
       - alert: QuorumBackupOld
-        expr: min by (job) (pg_quorum_backup_age_seconds) > 8 * 24 * 3600
+        expr: min by (job, cluster) (pg_quorum_backup_age_seconds) > 8 * 24 * 3600
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -167,7 +186,7 @@ groups:
           runbook_url: docs/runbook.md#quorumbackupold
 
       - alert: QuorumArchiveFillsDisk
-        expr: min by (job, instance) (pg_quorum_archive_remaining_seconds) < 2 * 24 * 3600
+        expr: min by (job, cluster, instance) (pg_quorum_archive_remaining_seconds) < 2 * 24 * 3600
         for: 10m
         labels: {severity: critical}
         annotations:

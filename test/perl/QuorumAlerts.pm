@@ -157,10 +157,10 @@ sub term
 		expect('\)');
 		return [ { labels => {}, value => time + $later, is_time => 1 } ];
 	}
-	if ($word eq '(' || $word eq 'absent' || $word eq 'increase')
+	if ($word eq '(' || $word =~ /^(?:absent|increase|resets)$/)
 	{
 		expect('\(') if $word ne '(';
-		my $inner = $word eq 'increase' ? increased(shift @tokens) : either();
+		my $inner = $word =~ /^(?:increase|resets)$/ ? over_time($word, shift @tokens) : either();
 		expect('\)');
 		return $word ne 'absent' ? $inner : @$inner ? [] : [ { labels => {}, value => 1 } ];
 	}
@@ -171,19 +171,19 @@ sub selected
 {
 	my ($samples, $word) = @_;
 	my ($name, $text) = $word =~ /^([a-z]\w*)(?:\{(.*)\})?$/ or die "what is $word?\n";
-	my $wanted = labels($text // '');
+	my $wanted = { ($text // '') =~ /(\w+)=~?"([^"]*)"/g };
 	return [
 		grep {
 			my $sample = $_;
-			$sample->{name} eq $name && !grep { $sample->{labels}{$_} ne $wanted->{$_} } keys %$wanted
+			$sample->{name} eq $name && !grep { $sample->{labels}{$_} !~ /^$wanted->{$_}$/ } keys %$wanted
 		} @$samples
 	];
 }
 
-# Evaluate increase() over all scrapes, allowing for counters that a server restart has reset.
-sub increased
+# Evaluate increase() or resets() over all scrapes, allowing for counters that a server restart has reset.
+sub over_time
 {
-	my ($word) = @_;
+	my ($function, $word) = @_;
 	my (%last, %sum, %sample);
 
 	expect('\['), expect('\w+'), expect('\]');
@@ -191,7 +191,8 @@ sub increased
 	{
 		my $key = key($sample);
 		my $before = $last{$key} // $sample->{value};
-		$sum{$key} += $sample->{value} - ($before > $sample->{value} ? 0 : $before);
+		my $was_reset = $before > $sample->{value};
+		$sum{$key} += $function eq 'resets' ? $was_reset : $sample->{value} - ($was_reset ? 0 : $before);
 		$last{$key} = $sample->{value};
 		$sample{$key} = $sample;
 	}

@@ -143,6 +143,8 @@ like(
 	typed('QuorumVoterLost', $leader),
 	qr/^ ! n$third is unreachable\n +Start the member's server/m,
 	'... the command names the member, and what to do');
+alert('QuorumDegraded');
+like(typed('QuorumDegraded', $leader), qr/^ ! n$third /m, '... the command has the cause');
 alert('QuorumMemberReceivesNoWal');
 like(typed('QuorumMemberReceivesNoWal', $leader), qr/n$third .*unreachable/, '... the command names it as well');
 alert('QuorumNodeDown');
@@ -217,6 +219,8 @@ sure(
 		return is_firing('QuorumManyElections');
 	});
 sure('... the command tells why', sub { typed('QuorumManyElections', $third) =~ / n\d +leader_lost / });
+alert('QuorumFailover');
+sure('... the last line has the reason', sub { typed('QuorumFailover', $third) =~ / leader_changed .*: \w.*\n\z/ });
 healthy('QuorumManyElections');
 
 # ---- a voter with quorum.replay_delay set ---------------------------------------------------
