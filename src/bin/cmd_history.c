@@ -3,10 +3,12 @@
  *	  pg_quorum history: print the events of all members in chronological order.
  *
  * Each member records its own events (quorum.history) with timestamps from its own clock.  This
- * subcommand queries all members and merges the results.
+ * subcommand queries all members and merges the results.  The leader changes come last, in the same
+ * format, so that a script can read every line alike.
  */
 #include "bin/base/parse_timestamp_argument.h"
 #include "bin/cluster/member_survey.h"
+#include "core/quorum_words.h"
 #include "http/http.h"
 
 #include <time.h>
@@ -29,7 +31,7 @@ static const char help[] =
 "                         \"2026-12-21 22:00\" (default: the last day)\n"
 "      --json             print a JSON array with the columns of quorum.history as keys\n\n"
 COMMON_HELP
-"\nTimes are shown in this host's time zone. Each member records only the events that it observed.\n\n"
+"\nTimes are shown in this host's time zone. The last lines summarize each leader change.\n\n"
 "Exit codes: 0 success, 1 a member did not respond, 3 no member reachable, 4 invalid options.\n";
 
 /* ---- collecting and printing events ---- */
@@ -66,21 +68,32 @@ describe_detail(const Event *event)
 	const char *name = get_event_field(event, "event");
 	const char *detail = get_event_field(event, "detail");
 
-	return strcmp(name, "members_changed") == 0 ?
-		psprintf("revision %s of the member list; every election also creates one", detail) :
-		http_describe_event_detail(name, detail);
+	if (strcmp(name, "members_changed") == 0)
+		return psprintf("revision %s of the member list; every election also creates one", detail);
+	if (strcmp(name, "leader_lost") == 0 && strcmp(detail, quorum_loss_text(QUORUM_LOSS_RESIGNED)) == 0)
+		return quorum_lost_leader_text(QUORUM_LOSS_RESIGNED);
+	return detail;
 }
 
+static bool
+is_leader_change(const Event *event)
+{
+	return strcmp(get_event_field(event, "event"), "leader_changed") == 0;
+}
+
+/* Print one line.  All members have the same leader change, so it is shown as the new leader's. */
 static void
 print_event(const Event *event, int member_width)
 {
 	char		clock[32];
 	time_t		seconds = (time_t) event->at;
+	const char *ms = get_event_field(event, "phase_ms");
 	PQExpBuffer line = createPQExpBuffer();
 
 	strftime(clock, sizeof(clock), "%Y-%m-%d %H:%M:%S", localtime(&seconds));
 	appendPQExpBuffer(line, "%s.%03d  %-*s  %-17s", clock,
-					  (int) ((event->at - (double) seconds) * 1000), member_width, event->member,
+					  (int) ((event->at - (double) seconds) * 1000), member_width,
+					  is_leader_change(event) ? get_event_field(event, "node") : event->member,
 					  get_event_field(event, "event"));
 	if (get_event_field(event, "term")[0] != '\0')
 		appendPQExpBuffer(line, " term %s", get_event_field(event, "term"));
@@ -88,8 +101,17 @@ print_event(const Event *event, int member_width)
 		appendPQExpBuffer(line, " %s", get_event_field(event, "node"));
 	if (get_event_field(event, "detail")[0] != '\0')
 		appendPQExpBuffer(line, ": %s", describe_detail(event));
-	if (get_event_field(event, "phase_ms")[0] != '\0')
-		appendPQExpBuffer(line, " (%.0f ms)", atof(get_event_field(event, "phase_ms")));
+	if (is_leader_change(event))
+	{
+		char		duration[32] = "";
+		HttpBuffer	buf;
+
+		http_buf_init(&buf, duration, sizeof(duration) - 1);
+		http_buf_append_duration(&buf, (int64) (atof(ms) * 1000));
+		appendPQExpBuffer(line, "; writes stopped for %s", ms[0] != '\0' ? duration : "an unknown time");
+	}
+	else if (ms[0] != '\0')
+		appendPQExpBuffer(line, " (%.0f ms)", atof(ms));
 	puts(line->data);
 	destroyPQExpBuffer(line);
 }
@@ -98,6 +120,7 @@ static void
 print_events(const Event *events, int count, bool json)
 {
 	int			width = 0;
+	double		last_change_at = 0;
 
 	for (int i = 0; i < count; i++)
 		width = Max(width, (int) strlen(events[i].member));
@@ -106,8 +129,15 @@ print_events(const Event *events, int count, bool json)
 		if (json)
 			printf("%s%s", i == 0 ? "[" : ",\n ",
 				   http_replace_invalid_utf8(pg_strdup(get_event_field(&events[i], "json"))));
-		else
+		else if (!is_leader_change(&events[i]))
 			print_event(&events[i], width);
+	}
+	for (int i = 0; i < count && !json; i++)
+	{
+		if (!is_leader_change(&events[i]) || events[i].at == last_change_at)
+			continue;
+		last_change_at = events[i].at;
+		print_event(&events[i], width);
 	}
 	if (json)
 		puts(count == 0 ? "[]" : "]");

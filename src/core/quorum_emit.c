@@ -24,6 +24,7 @@ quorum_emit_message(QuorumNode *node, QuorumUpdate *update, QuorumMessageType ty
 	message->role = node->role;
 	message->set_id = quorum_removal_term(node) != 0 ? node->removed_by : node->hard.members.id;
 	message->minor = QUORUM_FORMAT_MINOR;
+	quorum_outage_fill_message(node, message);
 
 	/* A position that was not read since boot is no position (R5). */
 	if (node->facts_known && node->facts.phase != QUORUM_PHASE_STARTING)

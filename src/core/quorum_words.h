@@ -8,6 +8,7 @@
 #include "quorum_types.h"
 
 extern const char *quorum_loss_text(QuorumLossReason reason);
+extern const char *quorum_lost_leader_text(int reason);
 extern const char *quorum_resign_text(QuorumResignReason reason);
 extern const char *quorum_handover_text(QuorumHandoverCause cause);
 extern const char *quorum_verdict_text(QuorumVerdict verdict);

@@ -106,8 +106,7 @@ tell_loss(const QuorumNote *note, const char *peer, PgqStory *story)
 		if (note->why == QUORUM_LOSS_HANDED_OVER)
 			TELL("leader_lost", "leader %s of term %u has handed over", peer, term);
 		else
-			TELL("leader_lost", "leader %s of term %u lost: %s", peer, term,
-				 note->why == QUORUM_LOSS_RESIGNED ? "it reported that it had failed or stopped" : reason);
+			TELL("leader_lost", "leader %s of term %u lost: %s", peer, term, quorum_lost_leader_text(note->why));
 		story->starts_clock = true;
 	}
 	else if (note->type == QUORUM_NOTE_REFUSED)

@@ -237,6 +237,8 @@ canon_node(QuorumNode *node)
 	node->diverged_noted = false;
 	node->pause_noted = 0;
 	node->clock_offset = 0;
+	memset(&node->outage, 0, sizeof(node->outage));
+	memset(&node->last_outage, 0, sizeof(node->last_outage));
 	node->following.shown_at = 0;
 	node->following.shown_lsn = 0;
 	node->following.leader_lsn_until = 0;
@@ -306,7 +308,8 @@ canon_message(QuorumMessage *message)
 	message->retry_after_us = 0;
 	message->quorum_lsn = 0;
 	message->careful_until = 0;
-	message->clock = message->wall = 0;
+	message->clock = message->wall = message->served_at = 0;
+	memset(&message->outage, 0, sizeof(message->outage));
 	if (message->sent_at == 0)
 		message->lease_us = 0;
 	if (message->type != QUORUM_MSG_VOTE_REQUEST &&

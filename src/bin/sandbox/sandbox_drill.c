@@ -29,10 +29,9 @@ typedef struct FaultList
 	int			request;		/* socket of the current request, or -1 */
 } FaultList;
 
-/* Microseconds from the fault in term $1 until the next leader accepted writes. */
+/* Microseconds for which writes stopped after term $1. */
 static const char pause_sql[] =
-"SELECT (extract(epoch FROM min(at) FILTER (WHERE event = 'gate_open' AND term > $1)"
-" - max(at) FILTER (WHERE event = 'drill' AND term = $1)) * 1000000)::pg_catalog.int8 FROM quorum.history";
+"SELECT (sum(phase_ms) * 1000)::pg_catalog.int8 FROM quorum.history WHERE event = 'leader_changed' AND term > $1";
 
 /* The number of the command's connections.  Those of the sandbox and the members do not count. */
 static const char connections_sql[] =

@@ -22,6 +22,8 @@
 #include "utils/datetime.h"
 #include "utils/timestamp.h"
 
+#include "core/quorum_words.h"
+#include "guc.h"
 #include "history.h"
 #include "net/story.h"
 #include "shmem.h"
@@ -33,15 +35,17 @@
 #define MEMBER_LINES_KEPT	250	/* at least, in addition; see copy_newest_lines() */
 #define LINES_MAX			1500
 #define LINE_SIZE			512
+#define OUTAGE_MAX_MS		1e12	/* a longer one is unknown */
 #define READ_BYTES_MAX		(1024 * 1024)	/* nobody reads more, whoever wrote it */
 
 /* Of the worker process. */
 static uint64 previous_phase_at = 0;	/* mono microseconds; 0 = no election under way */
+static QuorumTerm recorded_term = 0;	/* of the last event leader_changed */
 static int	file_lines = -1;	/* -1 = not counted yet */
 static bool file_torn = false;	/* the last line has no end */
 
-static void write_event(const char *event, QuorumTerm term, const char *node, char *detail,
-						double ms);
+static void write_event(TimestampTz at, const char *event, QuorumTerm term, const char *node,
+						char *detail, double ms);
 static double phase_ms(const PgqStory *story);
 static void append_line(const char *line);
 static void count_lines(void);
@@ -59,6 +63,13 @@ say_why_diverged(PgqStory *story)
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }
 
+/* Convert the length of an outage for write_event(). */
+static double
+outage_ms(QuorumTime length_us)
+{
+	return length_us / 1000.0 < OUTAGE_MAX_MS ? length_us / 1000.0 : -1;
+}
+
 /* Whoever is elected has heard before how the last leader ended. */
 static void
 count_unplanned(const QuorumNote *note)
@@ -72,9 +83,10 @@ count_unplanned(const QuorumNote *note)
 }
 
 void
-pgq_history_note(const QuorumNote *note, const QuorumMemberSet *members)
+pgq_history_note(const QuorumNote *note, const QuorumMemberSet *members, QuorumTime outage_us)
 {
 	PgqStory	story;
+	double		ms;
 
 	pgq_story_tell(&story, note, members);
 	count_unplanned(note);
@@ -83,9 +95,56 @@ pgq_history_note(const QuorumNote *note, const QuorumMemberSet *members)
 	if (story.starts_clock_if_idle)
 		story.starts_clock = previous_phase_at == 0;
 	ereport(LOG, (errmsg("quorum: %s", story.text)));
-	write_event(story.event, note->term,
+	ms = phase_ms(&story);
+	if (note->type == QUORUM_NOTE_LEADER_LOST || note->type == QUORUM_NOTE_GATE_CLOSED)
+		ms = outage_ms(outage_us);
+	write_event(GetCurrentTimestamp(), story.event, note->term,
 				note->peer == QUORUM_NO_NODE ? "" : pgq_story_name(note->peer, members),
-				story.detail, phase_ms(&story));
+				story.detail, ms);
+}
+
+void
+pgq_history_record_outage(const QuorumOutage *outage, const char *leader)
+{
+	char		detail[PGQ_HISTORY_DETAIL_SIZE];
+	const char *reason = quorum_lost_leader_text(outage->why);
+
+	if (outage->term == recorded_term)
+		return;
+	recorded_term = outage->term;
+	if (strcmp(outage->leader, leader) == 0)
+		snprintf(detail, sizeof(detail), "was elected again (%s)", reason);
+	else
+		snprintf(detail, sizeof(detail), "took over from %s (%s)", outage->leader, reason);
+	write_event(time_t_to_timestamptz(0) + outage->ended_at, "leader_changed", outage->term, leader,
+				detail, outage_ms(outage->length_us));
+}
+
+/*
+ * Callback for pgq_history_read().  If all processes died while there was a leader, no event shows
+ * when that happened, and the length remains unknown.
+ */
+static void
+replay_outage(const PgqHistoryEntry *entry, void *arg)
+{
+	QuorumOutage *outage = arg;
+
+	if (strcmp(entry->event, "leader_changed") == 0)
+		recorded_term = entry->term;
+	else if (strcmp(entry->event, "leader_found") == 0 || strcmp(entry->event, "gate_open") == 0)
+	{
+		*outage = (QuorumOutage) {.term = entry->term, .length_us = QUORUM_NEVER};
+		strlcpy(outage->leader, entry->node[0] != '\0' ? entry->node : pgq_node_name, QUORUM_NAME_SIZE);
+	}
+	else if ((strcmp(entry->event, "leader_lost") == 0 || strcmp(entry->event, "gate_closed") == 0) &&
+			 entry->phase_ms >= 0 && entry->phase_ms < OUTAGE_MAX_MS && entry->at <= GetCurrentTimestamp())
+		outage->length_us = GetCurrentTimestamp() - entry->at + (QuorumTime) (entry->phase_ms * 1000);
+}
+
+void
+pgq_history_restore_outage(void *outage)
+{
+	pgq_history_read(replay_outage, outage);
 }
 
 void
@@ -95,7 +154,7 @@ pgq_history_tell(const char *event, QuorumTerm term, const char *node, const cha
 	char		copy[PGQ_HISTORY_DETAIL_SIZE];
 
 	strlcpy(copy, detail, sizeof(copy));
-	write_event(event, term, node, copy, ms);
+	write_event(GetCurrentTimestamp(), event, term, node, copy, ms);
 }
 
 /* For monitoring, which cannot count lines of a file that is shortened. */
@@ -123,7 +182,8 @@ count_event(const char *event)
 
 /* detail is changed; what is empty, 0 or negative is written as absent. */
 static void
-write_event(const char *event, QuorumTerm term, const char *node, char *detail, double ms)
+write_event(TimestampTz at, const char *event, QuorumTerm term, const char *node, char *detail,
+			double ms)
 {
 	char		line[LINE_SIZE];
 	char		ms_text[32] = "-";
@@ -139,7 +199,7 @@ write_event(const char *event, QuorumTerm term, const char *node, char *detail, 
 	for (char *p = detail; *p != '\0'; p++)
 		if (*p == '\t' || *p == '\n')
 			*p = ' ';
-	if (timestamp2tm(GetCurrentTimestamp(), NULL, &tm, &fsec, NULL, NULL) != 0)
+	if (timestamp2tm(at, NULL, &tm, &fsec, NULL, NULL) != 0)
 		return;
 	snprintf(line, sizeof(line), "%04d-%02d-%02dT%02d:%02d:%02d.%06dZ\t%s\t%s\t%s\t%s\t%s\n",
 			 tm.tm_year, tm.tm_mon, tm.tm_mday, tm.tm_hour, tm.tm_min, tm.tm_sec, (int) fsec,

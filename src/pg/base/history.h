@@ -29,9 +29,22 @@ typedef struct PgqHistoryEntry
 
 /*
  * Append an event of the consensus state machine to the history, and write it to the server log.
- * Called in the quorum worker.  Never raises an error.
+ * Called in the quorum worker.  Never raises an error.  outage_us is the current outage's length.
  */
-extern void pgq_history_note(const QuorumNote *note, const QuorumMemberSet *members);
+extern void pgq_history_note(const QuorumNote *note, const QuorumMemberSet *members,
+							 QuorumTime outage_us);
+
+/*
+ * Append the event leader_changed for an outage that "leader" has ended, unless the history has it
+ * already.  Called in the quorum worker.  Never raises an error.
+ */
+extern void pgq_history_record_outage(const QuorumOutage *outage, const char *leader);
+
+/*
+ * Restore the current outage from the history, when the quorum worker starts.  "outage" points to a
+ * QuorumOutage.  Raises errors like pgq_history_read().
+ */
+extern void pgq_history_restore_outage(void *outage);
 
 /*
  * Append an event that does not come from the consensus state machine, without writing to the
