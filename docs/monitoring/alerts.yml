@@ -9,7 +9,7 @@ groups:
         expr: >-
           sum by (job, cluster) (pg_quorum_serves) == 0
           or max by (job, cluster) (up{job=~"pg_quorum.*"}) == 0
-          or absent(up{job=~"pg_quorum.*"})
+          or absent(up{job="pg_quorum"}) and on () absent(up{job=~"pg_quorum.*"})
         for: 30s
         labels: {severity: critical}
         annotations:

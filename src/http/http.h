@@ -23,7 +23,7 @@
  * The structures below contain no secrets, query texts or table data, so no response can leak any.
  */
 
-#define HTTP_EVENTS_MAX		96
+#define HTTP_EVENTS_MAX		24
 #define HTTP_FINDINGS_MAX	40
 #define HTTP_FINDING_SIZE	320
 
@@ -55,16 +55,15 @@ typedef struct HttpMemberStats
 														 * reason is unknown */
 } HttpMemberStats;
 
-/* One row of the view quorum.history. */
+/* A row of quorum.history with the event leader_changed, drill or hand_over_failed. */
 typedef struct HttpEvent
 {
 	int64_t		at;				/* microseconds since the Unix epoch */
 	QuorumTerm	term;			/* 0 if the event has no term */
-	double		phase_ms;		/* time since the previous event of the same election; negative =
-								 * none */
+	double		phase_ms;		/* how long writes stopped; negative = not known */
 	char		event[24];
 	char		node[QUORUM_NAME_SIZE];
-	char		detail[QUORUM_REASON_SIZE];
+	char		detail[QUORUM_REASON_SIZE + QUORUM_NAME_SIZE];
 } HttpEvent;
 
 /* One result row of quorum.check(), without its detail, its hint and the values in its message. */
@@ -300,25 +299,6 @@ extern void http_build_health_report(const HttpSnapshot *snapshot, const HttpLiv
 
 extern bool http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
 									 int index);
-
-/* ---- http_find_leader_changes.c ---------------------------------------------------- */
-
-/* One completed change of leader, as a range of history events. */
-typedef struct HttpFailover
-{
-	int			first;			/* index in snapshot->events of the leader's loss or handover */
-	int			last;			/* index of the event in which this node began to accept writes, or
-								 * to follow the new leader */
-	bool		took_over;		/* this node became the new leader */
-	int64_t		length_us;		/* time from the first event to the last */
-} HttpFailover;
-
-extern int	http_find_recent_leader_changes(const HttpSnapshot *snapshot, HttpFailover *failovers,
-											int limit);
-
-extern bool http_is_leader_change_event(const HttpEvent *event);
-extern bool http_ends_leader_change(const HttpEvent *event);
-extern const char *http_describe_event_detail(const char *event, const char *detail);
 
 /* ---- http_status_json.c -------------------------------------------------------- */
 

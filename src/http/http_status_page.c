@@ -346,164 +346,62 @@ add_members_section(const HttpSnapshot *snapshot, const HttpLiveStatus *live, Ht
 
 /* ---- changes of leader ---- */
 
-/*
- * Return a phrase that describes a history event and can follow the node name, such as "was
- * elected".  Returns the event name itself if we have no phrase for it.
- */
-static const char *
-describe_event(const char *event)
+/* Return true if the leader change at this index is the effect of a drill. */
+static bool
+follows_drill(const HttpSnapshot *snapshot, int index)
 {
-	static const char *const names[][2] = {
-		{"hand_over", "handed over to"},
-		{"hand_over_failed", "could not hand over"},
-		{"pre_vote", "started a pre-vote"},
-		{"candidate", "started an election"},
-		{"voted", "voted"},
-		{"refused", "refused a vote"},
-		{"elected", "was elected"},
-		{"leader_found", "learned of the new leader"},
-		{"promoted", "was promoted"},
-		{"gate_open", "accepted writes"},
-		{"gate_closed", "refused writes"},
-		{"following", "streamed from the new leader"},
-		{"stepped_down", "stepped down"},
-		{"resigned", "gave up the leadership"},
-		{"lease_lapsed", "lost its lease"},
-		{"leader_lost", "lost its leader"},
-	};
+	const HttpEvent *change = &snapshot->events[index];
 
-	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
-		if (strcmp(names[i][0], event) == 0)
-			return names[i][1];
-	return event;
+	return index > 0 && strcmp(change[-1].event, "drill") == 0 &&
+		change->at - change[-1].at - change->phase_ms * 1000 < DRILL_EFFECT_US;
 }
 
-/*
- * Append the phases of a change of leader as a list with durations; each phase ends with a history
- * event.  If this node took over, the list is preceded by a bar with one proportional segment per
- * phase.
- */
+/* Append the leader_changed event at this index.  Every member has the same figures. */
 static void
-add_failover_phases(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuffer *body)
+add_failover(const HttpSnapshot *snapshot, int index, HttpBuffer *body)
 {
-	for (int pass = failover->took_over ? 0 : 1; pass < 2; pass++)
-	{
-		int64_t		before = snapshot->events[failover->first].at;
-		int			colour = 0;
-
-		http_buf_append(body, pass == 0 ? "<div class=\"phases\" aria-hidden=\"true\">" : "<ol>");
-		for (int i = failover->first + 1; i <= failover->last; i++)
-		{
-			const HttpEvent *event = &snapshot->events[i];
-			int64_t		took = event->at > before ? event->at - before : 0;
-
-			if (!http_is_leader_change_event(event))
-				continue;
-			if (pass == 0)
-				http_buf_printf(body, "<i class=\"c%d\" style=\"flex-grow:%" PRId64 "\"></i>",
-								colour, took / 1000 + 1);
-			else
-			{
-				http_buf_printf(body, "<li class=\"c%d\">", colour);
-				http_buf_append_html_escaped(body, describe_event(event->event));
-				http_buf_append(body, " <span class=\"quiet\">");
-				http_buf_append_duration(body, took);
-				http_buf_append(body, "</span></li>");
-			}
-			colour = (colour + 1) % 5;
-			before = event->at;
-		}
-		http_buf_append(body, pass == 0 ? "</div>\n" : "</ol>\n");
-	}
-}
-
-/*
- * Return the fault of the drill that caused a change of leader, or NULL.  A standby learns of a
- * drill by replay, so that event can also follow the loss of the leader.
- */
-static const char *
-find_drill(const HttpSnapshot *snapshot, const HttpFailover *failover)
-{
-	for (int i = failover->last - 1; i >= 0; i--)
-	{
-		const HttpEvent *event = &snapshot->events[i];
-
-		if (snapshot->events[failover->first].at - event->at > DRILL_EFFECT_US)
-			break;
-		if (strcmp(event->event, "drill") == 0)
-			return event->detail;
-		if (http_ends_leader_change(event))
-			break;
-	}
-	return NULL;
-}
-
-/*
- * Append the description of one change of leader.  The total duration is shown only if this node
- * became the leader.  On any other node, the events do not show how long there was no leader: the
- * node might have been down, and have started to follow much later.
- */
-static void
-add_failover(const HttpSnapshot *snapshot, const HttpFailover *failover, HttpBuffer *body)
-{
-	const HttpEvent *first = &snapshot->events[failover->first];
-	const HttpEvent *last = &snapshot->events[failover->last];
-	const char *drill = find_drill(snapshot, failover);
+	const HttpEvent *change = &snapshot->events[index];
 
 	http_buf_append(body, "<div class=\"failover\">\n<p>");
-	if (drill != NULL)
+	if (follows_drill(snapshot, index))
 	{
 		http_buf_append(body, "Drill (");
-		http_buf_append_html_escaped(body, drill);
+		http_buf_append_html_escaped(body, change[-1].detail);
 		http_buf_append(body, "): ");
 	}
 	http_buf_append(body, "<strong>");
-	http_buf_append_html_escaped(body, failover->took_over ? snapshot->name : last->node);
-	if (failover->took_over)
-	{
-		http_buf_append(body, "</strong> accepted writes ");
-		http_buf_append_duration(body, failover->length_us);
-		http_buf_append(body, " after the change of leader began");
-	}
+	http_buf_append_html_escaped(body, change->node);
+	http_buf_append(body, "</strong> ");
+	http_buf_append_html_escaped(body, change->detail);
+	http_buf_append(body, ". Writes stopped for <strong>");
+	if (change->phase_ms >= 0)
+		http_buf_append_duration(body, (int64_t) (change->phase_ms * 1000));
 	else
-		http_buf_append(body, "</strong> took over");
-	http_buf_printf(body, " <span class=\"quiet\">in term %" PRIu32 ", ", last->term);
-	http_buf_append_timestamp(body, first->at, 3);
-	http_buf_append(body, " UTC</span></p>\n<p class=\"quiet\">");
-	http_buf_append_html_escaped(body, snapshot->name);
-	http_buf_append(body, " ");
-	http_buf_append_html_escaped(body, describe_event(first->event));
-	if (first->node[0] != '\0')
-	{
-		http_buf_append(body, " ");
-		http_buf_append_html_escaped(body, first->node);
-	}
-	if (first->detail[0] != '\0')
-	{
-		http_buf_append(body, ": ");
-		http_buf_append_html_escaped(body, http_describe_event_detail(first->event, first->detail));
-	}
-	http_buf_append(body, "</p>\n");
-	add_failover_phases(snapshot, failover, body);
-	http_buf_append(body, "</div>\n");
+		http_buf_append(body, "an unknown time");
+	http_buf_append(body, "</strong>.</p>\n<p class=\"quiet\">They resumed at ");
+	http_buf_append_timestamp(body, change->at, 0);
+	http_buf_printf(body, " UTC, in term %" PRIu32 ".</p>\n</div>\n", change->term);
 }
 
 static void
 add_failovers_section(const HttpSnapshot *snapshot, HttpBuffer *body)
 {
-	HttpFailover failovers[FAILOVERS_SHOWN];
-	int			count = http_find_recent_leader_changes(snapshot, failovers, FAILOVERS_SHOWN);
+	int			count = 0;
 
 	http_buf_append(body, "<section aria-labelledby=\"changes\">\n<h2 id=\"changes\">Recent leader changes</h2>\n");
-	if (count == 0)
-		http_buf_append(body, "<p class=\"quiet\">This server has not seen a leader change.</p>\n");
-	for (int i = 0; i < count; i++)
+	for (int i = snapshot->event_count - 1; i >= 0 && count < FAILOVERS_SHOWN; i--)
 	{
-		if (i == FAILOVERS_EXPANDED)
+		if (strcmp(snapshot->events[i].event, "leader_changed") != 0)
+			continue;
+		if (count++ == FAILOVERS_EXPANDED)
 			http_buf_append(body, "<details><summary>Older ones</summary>\n");
-		add_failover(snapshot, &failovers[i], body);
+		add_failover(snapshot, i, body);
 	}
-	http_buf_append(body, count > FAILOVERS_EXPANDED ? "</details>\n</section>\n" : "</section>\n");
+	if (count > FAILOVERS_EXPANDED)
+		http_buf_append(body, "</details>\n");
+	http_buf_printf(body, "<p class=\"quiet\">%s</p>\n</section>\n",
+					count == 0 ? "This server has not seen a leader change." :
+					"If this server was down, changes may be missing. <code>pg_quorum history</code> has all, with their steps.");
 }
 
 /* ---- problems ------------------------------------------------------------------------------ */

@@ -342,9 +342,8 @@ test_documents(void)
 	bool		same = true;
 
 	fill(1, NASTY);
-	snapshot.event_count = 2;
-	snprintf(snapshot.events[0].event, sizeof(snapshot.events[0].event), "%s", "leader_lost");
-	snprintf(snapshot.events[1].event, sizeof(snapshot.events[1].event), "%s", "gate_open");
+	snapshot.event_count = 1;
+	snprintf(snapshot.events[0].event, sizeof(snapshot.events[0].event), "%s", "leader_changed");
 	snprintf(snapshot.events[0].node, sizeof(snapshot.events[0].node), "%s", "<script>alert(2)</script>");
 	snprintf(snapshot.events[0].detail, sizeof(snapshot.events[0].detail), "%s", NASTY);
 	snapshot.checked_at = snapshot.finding_count = 1;
@@ -432,9 +431,6 @@ test_lease_reason(void)
 	find(0, "ok", "settings", "all is well");
 	test_claim(PAGE_HAS("Degraded: ", "class=\"quiet\">No other problems", "<div>unknown</div>", "unreachable"),
 			   "an unreachable voter is not called a standby, and the checks are not green");
-	test_claim(strstr(http_describe_event_detail("leader_lost", quorum_loss_text(QUORUM_LOSS_RESIGNED)),
-					  "failed or stopped") != NULL,
-			   "a killed leader has not resigned");
 }
 
 static void
@@ -599,24 +595,19 @@ test_findings(void)
 static void
 test_failovers(void)
 {
-	static const char *const told[] = {
-		"gate_open", "leader_lost", "pre_vote", "member_added", "elected", "gate_open", "hand_over",
-		"hand_over_failed", "stepped_down", "leader_found", "following", "leader_lost"
-	};
-	HttpFailover found[4];
-
-	memset(&snapshot, 0, sizeof(snapshot));
-	for (int i = 0; i < 12; i++)
-	{
-		snprintf(snapshot.events[i].event, sizeof(snapshot.events[i].event), "%s", told[i]);
-		snapshot.events[i].at = i * 1000;
-	}
-	snapshot.event_count = 12;
-	test_claim(http_find_recent_leader_changes(&snapshot, found, 4) == 2 && found[1].first == 1 && found[1].last == 5 &&
-			   found[1].took_over && found[1].length_us == 4000 && found[0].first == 8 &&
-			   found[0].last == 10 && !found[0].took_over,
-			   "a change of the leader goes from its loss to a leader that serves");
-	test_claim(http_find_recent_leader_changes(&snapshot, found, 1) == 1 && found[0].first == 8, "the newest come first");
+	fill(1, "a");
+	snapshot.events[0] = (HttpEvent) {1000000, 2, 179000, "leader_changed", "b", "took over from a"};
+	snapshot.events[1] = (HttpEvent) {62000000, 3, 5712, "leader_changed", "c", "took over from b"};
+	snapshot.events[2] = (HttpEvent) {63000000, 3, -1, "drill", "c", "kill"};
+	snapshot.event_count = 3;
+	(void) ask("GET", "/status");
+	test_claim(PAGE_HAS("took over from b", "5.7 s", "1970-01-01 00:01:02", "took over from a", "2 min 59 s", "may be missing"),
+			   "the page lists the newest change first, with its duration and its end");
+	(void) ask("GET", "/metrics");
+	test_claim(strstr(answered, "last_takeover_gap_seconds 5.712\n") != NULL, "the metric has the same duration");
+	snapshot.events[1].phase_ms = -1;
+	(void) ask("GET", "/metrics");
+	test_claim(strstr(answered, "last_takeover_gap_seconds") == NULL, "... and none if that is unknown");
 }
 
 /* Return how many changes of leader the page marks as drills, given these events. */
@@ -642,11 +633,10 @@ count_drills(const char *events, int64_t interval_us)
 static void
 test_drills(void)
 {
-	test_claim(count_drills("drill leader_lost following leader_lost gate_open", 1) == 1,
+	test_claim(count_drills("drill leader_changed leader_changed", 1) == 1,
 			   "the page marks a drill, but not the next failure");
-	test_claim(count_drills("leader_lost drill gate_open", 1) == 1, "... also if the drill is replayed late");
-	test_claim(count_drills("drill hand_over hand_over_failed stepped_down following", 1) == 0 &&
-			   count_drills("drill leader_lost following", 600000000) == 0, "... but not a drill without effect");
+	test_claim(count_drills("drill hand_over_failed leader_changed", 1) == 0 &&
+			   count_drills("drill leader_changed", 600000000) == 0, "... but not a drill without effect");
 }
 
 static void

@@ -86,9 +86,7 @@ fill_members(HttpSnapshot *s)
 static void
 fill_story(HttpSnapshot *s)
 {
-	static const char *const events[] = {"leader_lost", "pre_vote", "candidate", "elected",
-		"promoted", "gate_open", "following", "hand_over", "resigned", "wal_low", "leader_found",
-	"lease_lapsed"};
+	static const char *const events[] = {"leader_changed", "drill", "hand_over_failed"};
 	static const char *const severities[] = {"ok", "warning", "error"};
 
 	s->event_count = (int) (number(1) % (HTTP_EVENTS_MAX + 1));
@@ -96,7 +94,8 @@ fill_story(HttpSnapshot *s)
 	{
 		HttpEvent  *e = &s->events[i];
 
-		snprintf(e->event, sizeof(e->event), "%s", events[number(1) % 12]);
+		snprintf(e->event, sizeof(e->event), "%s", events[number(1) % 3]);
+		e->phase_ms = (double) number(4) - 1;
 		e->at = (int64_t) number(7);
 		e->term = (QuorumTerm) number(4);
 		text(e->node, sizeof(e->node));

@@ -102,13 +102,15 @@ check_change('a lost host', 'no heartbeat', sub { $cluster->kill_all($_[0]); $aw
 check_change('a freeze', 'no heartbeat', sub { $cluster->freeze($_[0]); $await_successor->(@_) },
 	sub { $cluster->thaw($_[0]) });
 
-# An open transaction makes new ones wait for the drain.
+# A long transaction makes new ones wait for the drain.
 my $drained_ms = check_change(
 	'a switchover',
 	'handed over',
 	sub {
-		my ($idle, $operator) = map { $cluster->session($_[0]) } 1 .. 2;
-		$idle->ask('BEGIN; INSERT INTO written VALUES (0)');
+		my ($busy, $operator) = map { $cluster->session($_[0]) } 1 .. 2;
+		$busy->send('INSERT INTO written SELECT 0 FROM pg_sleep(60)');
+		$cluster->wait_until('the transaction runs',
+			sub { $operator->ask(q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) });
 		$operator->send('SELECT quorum.switchover()');
 		$await_successor->(@_);
 	});

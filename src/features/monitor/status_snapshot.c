@@ -287,7 +287,8 @@ add_event_to_ring(const PgqHistoryEntry *entry, void *arg)
 	strlcpy(event->event, entry->event, sizeof(event->event));
 	strlcpy(event->node, entry->node, sizeof(event->node));
 	strlcpy(event->detail, entry->detail, sizeof(event->detail));
-	ring->count += http_is_leader_change_event(event) || strcmp(event->event, "drill") == 0;
+	ring->count += strcmp(entry->event, "leader_changed") == 0 || strcmp(entry->event, "drill") == 0 ||
+		strcmp(entry->event, "hand_over_failed") == 0;
 }
 
 /*
