@@ -8,6 +8,8 @@
  */
 #include "postgres.h"
 
+#include <poll.h>
+
 #include "libpq-fe.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -115,6 +117,104 @@ pgq_remote_query(PGconn *conn, const char *sql, const char *param, uint64 deadli
 		PQclear(last);
 		last = result;
 	}
+}
+
+/* Close the request's connection and record the error, if any, unless the request has ended. */
+static void
+end_request(PgqRemoteRequest *request, const char *error)
+{
+	if (request->conn != NULL && error != NULL)
+		request->error = pstrdup(error);
+	PQfinish(request->conn);
+	request->conn = NULL;
+}
+
+/* Take the next step of a request whose socket is ready.  Returns the poll() events to wait for. */
+static short
+advance_request(PgqRemoteRequest *request)
+{
+	PGconn	   *conn = request->conn;
+
+	if (request->sql == NULL && PQstatus(conn) == CONNECTION_MADE)
+		end_request(request, NULL);
+	else if (PQstatus(conn) != CONNECTION_OK)
+	{
+		PostgresPollingStatusType status = PQconnectPoll(conn);
+
+		if (status == PGRES_POLLING_FAILED ||
+			(status == PGRES_POLLING_OK && !PQsendQuery(conn, request->sql)))
+			end_request(request, PQerrorMessage(conn));
+		return status == PGRES_POLLING_WRITING ? POLLOUT : POLLIN;
+	}
+	else if (!PQconsumeInput(conn))
+		end_request(request, PQerrorMessage(conn));
+	while (request->conn != NULL && !PQisBusy(conn))
+	{
+		PGresult   *result = PQgetResult(conn);
+
+		if (PQntuples(result) > 0)
+			request->value = pstrdup(PQgetvalue(result, 0, 0));
+		if (result == NULL || PQresultStatus(result) == PGRES_FATAL_ERROR)
+			end_request(request, result != NULL ? PQerrorMessage(conn) : NULL);
+		PQclear(result);
+	}
+	return POLLIN;
+}
+
+/* Advance the requests until all have ended, the deadline has passed, or we must shut down. */
+static void
+drive_requests(PgqRemoteRequest *requests, int count, uint64 deadline)
+{
+	struct pollfd *sockets = palloc0(count * sizeof(*sockets));
+	bool		pending = true;
+
+	for (int i = 0; i < count; i++)
+		sockets[i].events = POLLOUT;
+	while (pending && !ShutdownRequestPending && pgq_now_mono() < deadline)
+	{
+		pending = false;
+		for (int i = 0; i < count; i++)
+		{
+			if (sockets[i].revents != 0)
+				sockets[i].events = advance_request(&requests[i]);
+			sockets[i].fd = PQsocket(requests[i].conn);
+			sockets[i].revents = 0;
+			pending |= sockets[i].fd >= 0;
+		}
+		if (pending)
+			(void) poll(sockets, count, CANCEL_POLL_MS);
+		CHECK_FOR_INTERRUPTS();
+	}
+	pfree(sockets);
+}
+
+/*
+ * Carry out all requests at once, each on a new connection.  The timeout starts when all host names
+ * are resolved.  No connection stays open, even if an error is thrown.
+ */
+void
+pgq_remote_run_requests(PgqRemoteRequest *requests, int count, int timeout_ms)
+{
+	PG_TRY();
+	{
+		for (PgqRemoteRequest *request = requests; request < requests + count; request++)
+		{
+			if (request->conninfo == NULL)
+				continue;
+			if ((request->conn = PQconnectStart(request->conninfo)) == NULL)
+				elog(ERROR, "out of memory");
+			(void) PQsetErrorVerbosity(request->conn, PQERRORS_VERBOSE);
+			if (PQstatus(request->conn) == CONNECTION_BAD)
+				end_request(request, PQerrorMessage(request->conn));
+		}
+		drive_requests(requests, count, pgq_now_mono() + timeout_ms * UINT64CONST(1000));
+	}
+	PG_FINALLY();
+	{
+		for (int i = 0; i < count; i++)
+			end_request(&requests[i], "the connection has timed out");
+	}
+	PG_END_TRY();
 }
 
 /*

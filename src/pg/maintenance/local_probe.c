@@ -266,7 +266,8 @@ pgq_local_probe_run_all_tests(PgqProbeResult *result)
 		test_state_file(result->restart_blocker) && test_next_address(result->restart_blocker))
 		(void) test_trial_start(result->restart_blocker);
 	if (result->rewind_blocker[0] == '\0' && !pgq_shared->is_delayed &&
-		test_timeline_history(result->rewind_blocker))
+		test_timeline_history(result->rewind_blocker) &&
+		test_client_program("psql", result->rewind_blocker))
 		(void) test_client_program("pg_rewind", result->rewind_blocker);
 	if (result->clone_blocker[0] == '\0' && pgq_auto_clone)
 		(void) test_client_program("pg_basebackup", result->clone_blocker);

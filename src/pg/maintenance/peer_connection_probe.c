@@ -8,8 +8,9 @@
  * in the maintenance worker, which blocking_tasks_worker.c schedules and backends can request.  The
  * result is stored in pgq_shared->probe_result under pgq_shared->lock.
  *
- * A periodic probe connects to only two members, so that an idle server costs the same in a cluster
- * of any size.  These probes rotate through the member list.
+ * All connections of a probe are made at once, so it takes one login's time in a cluster of any size.
+ * A periodic probe connects to only two members, so that the load on an idle server does not grow
+ * either.  These probes rotate through the member list.
  */
 #include "postgres.h"
 
@@ -37,6 +38,7 @@
 #define PROBED_MEMBERS_MAX	2	/* per periodic probe, in addition to those that failed last time */
 #define ATTEMPTS_MAX		2	/* a restarting member rejects connections briefly */
 #define RETRY_DELAY_MS		500
+#define CROWDED_DELAY_MS	50	/* before another attempt to get a walsender */
 #define REQUEST_TIMEOUT_US	UINT64CONST(8000000)	/* a slower probe does not hold up the next */
 #define POLL_MS				20
 #define NEW_RULES_APPLICATION	PGQ_PROGRAM_NAME " new rules"
@@ -45,13 +47,23 @@ typedef enum TestResult
 {
 	TEST_PASSED,
 	TEST_FAILED,
-	TEST_NOT_POSSIBLE			/* the member rejects every connection for now */
+	TEST_NOT_POSSIBLE,			/* the member rejects every connection for now */
+	TEST_CROWDED				/* it has no free walsender */
 } TestResult;
+
+/* The connections with which a member is tested. */
+typedef enum TestKind
+{
+	TEST_STREAM,
+	TEST_QUORUM_PORT,
+	TEST_REWIND,
+	TEST_KIND_COUNT
+} TestKind;
 
 static int	list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates);
 static bool is_leader_candidate(const QuorumMemberView *member);
 static bool failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id);
-static bool member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure);
+static void probe_members(const QuorumMember **members, int count, PgqProbeResult *result);
 static void publish_probe_result(const PgqProbeResult *result);
 static void announce_new_access_rules(TimestampTz since);
 
@@ -67,6 +79,8 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 	static PgqProbeResult result;
 	static PgqProbeResult last;
 	const QuorumMemberView *candidates[QUORUM_MAX_NODES];
+	const QuorumMember *chosen[QUORUM_MAX_NODES];
+	int			chosen_count = 0;
 	int			count;
 	int			first;
 
@@ -88,12 +102,10 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 	{
 		const QuorumMember *member = &candidates[(first + i) % count]->member;
 
-		if (scope == PGQ_PROBE_SCOPE_ROTATING && i >= PROBED_MEMBERS_MAX &&
-			!failed_in_last_probe(&last, member->id))
-			continue;
-		if (member_fails_probe(member, &result.failures[result.count]))
-			result.count++;
+		if (scope == PGQ_PROBE_SCOPE_ALL || i < PROBED_MEMBERS_MAX || failed_in_last_probe(&last, member->id))
+			chosen[chosen_count++] = member;
 	}
+	probe_members(chosen, chosen_count, &result);
 	pgq_local_probe_run_all_tests(&result);
 	publish_probe_result(&result);
 	announce_new_access_rules(Max(last.reloaded_at, PgStartTime));
@@ -206,107 +218,52 @@ is_leader_candidate(const QuorumMemberView *member)
 		member->member.pg_port != 0 && !member->recovering;
 }
 
-/* Return NULL if the connection has reached a server of this cluster, and otherwise the error. */
-static char *
-identify_system(PGconn *conn, uint64 deadline)
+/*
+ * Fill in tests[], indexed by TestKind, with the two connections that this server needs to follow
+ * the member.
+ *
+ * The first has the walreceiver's addresses and options.  Only the proof of our identity is left
+ * out, because it would end a running stream (rule K1).  The second, to the quorum port, is needed
+ * after a restart: a stateful firewall lets the existing connection continue.
+ */
+static void
+prepare_following(const QuorumMember *member, PgqRemoteRequest *tests)
 {
-	PGresult   *system = NULL;
-	char	   *error = NULL;
+	char	   *conninfo = pgq_conninfo_for_wal_fetch(member, PGQ_PROGRAM_NAME, &tests[TEST_STREAM].error);
 
-	if (PQstatus(conn) == CONNECTION_OK)
-		system = pgq_remote_query(conn, "IDENTIFY_SYSTEM", NULL, deadline);
-	if (PQntuples(system) == 0)
-		error = pstrdup(PQstatus(conn) == CONNECTION_BAD || system != NULL ?
-						PQerrorMessage(conn) : "the connection has timed out");
-	else if (strtou64(PQgetvalue(system, 0, 0), NULL, 10) != GetSystemIdentifier())
-		error = pstrdup("the server at its address has another system identifier");
-	PQclear(system);
-	return error;
+	if (conninfo == NULL)
+		return;
+	tests[TEST_STREAM].conninfo = psprintf("%s replication=true dbname=replication", conninfo);
+	tests[TEST_STREAM].sql = "IDENTIFY_SYSTEM";
+	tests[TEST_QUORUM_PORT].conninfo = psprintf("%s port=%u", conninfo, member->quorum_port);
 }
 
-/*
- * Connect to the member as the walreceiver does, with the same addresses, options and time limit.
- * Only the proof of our identity is left out, because it would end a running stream (rule K1).
- * Sets "reason" unless the test has passed.
- */
+/* Evaluate the tests of prepare_following().  Sets "reason" if they have failed. */
 static TestResult
-test_stream(const QuorumMember *member, char *reason)
+judge_following(const QuorumMember *member, const PgqRemoteRequest *tests, char *reason)
 {
-	uint64		deadline = pgq_now_mono() + PGQ_STREAM_CONNECT_MS * UINT64CONST(1000);
-	char	   *error = NULL;
-	char	   *conninfo = pgq_conninfo_for_wal_fetch(member, PGQ_PROGRAM_NAME, &error);
-	PGconn	   *conn;
+	const char *system = tests[TEST_STREAM].value;
+	char	   *error = tests[TEST_STREAM].error;
 	char	   *code;
 
-	if (conninfo != NULL)
-	{
-		conn = PQconnectStart(psprintf("%s replication=true dbname=replication", conninfo));
-		(void) PQsetErrorVerbosity(conn, PQERRORS_VERBOSE); /* the message then has the SQLSTATE */
-		(void) pgq_remote_complete_connect(conn, deadline, NULL);
-		PG_TRY();
-		{
-			error = identify_system(conn, deadline);
-		}
-		PG_FINALLY();
-		{
-			PQfinish(conn);
-		}
-		PG_END_TRY();
-	}
+	if (error == NULL && (system == NULL || strtou64(system, NULL, 10) != GetSystemIdentifier()))
+		error = "the server at its address has another system identifier";
+	else if (error == NULL && tests[TEST_QUORUM_PORT].error != NULL)
+		error = psprintf("its quorum port %u accepts no new connection", member->quorum_port);
 	if (error == NULL)
 		return TEST_PASSED;
 	error = pstrdup(pgq_remote_error_cause(error, member->pg_port));
 
-	/* It starts or stops, has no hot standby, or has only the walsender that we already use. */
-	if (strstr(error, ":  57P03: ") != NULL || strstr(error, ":  53300: ") != NULL)
+	/* It starts or stops, or has no hot standby. */
+	if (strstr(error, ":  57P03: ") != NULL)
 		return TEST_NOT_POSSIBLE;
+	if (strstr(error, ":  53300: ") != NULL)
+		return TEST_CROWDED;
 	code = strstr(error, ":  ");
 	if (code != NULL && strlen(code) > strlen(":  XXXXX: "))
 		memmove(code + 3, code + 10, strlen(code + 10) + 1);
 	snprintf(reason, QUORUM_REASON_SIZE, "%s: %.*s", member->name, (int) strcspn(error, "\n"), error);
 	return TEST_FAILED;
-}
-
-/* The connection of test_quorum_port(). */
-static PGconn *quorum_port_conn;
-
-static bool
-quorum_port_has_accepted(void)
-{
-	return PQstatus(quorum_port_conn) == CONNECTION_MADE;
-}
-
-/*
- * Test that the member's quorum port accepts a new connection, which this server needs after a
- * restart.  A stateful firewall lets the existing one continue.  libpq only tries the addresses; we
- * close the connection before it sends anything.  Sets "reason" if the test fails.
- */
-static bool
-test_quorum_port(const QuorumMember *member, char *reason)
-{
-	uint64		deadline = pgq_now_mono() + PGQ_STREAM_CONNECT_MS * UINT64CONST(1000);
-	char	   *error;
-	char	   *conninfo = pgq_conninfo_for_wal_fetch(member, PGQ_PROGRAM_NAME, &error);
-	bool		accepted;
-
-	if (conninfo == NULL)
-		return true;			/* test_stream() reports that */
-	quorum_port_conn = PQconnectStart(psprintf("%s port=%u", conninfo, member->quorum_port));
-	(void) pgq_remote_complete_connect(quorum_port_conn, deadline, quorum_port_has_accepted);
-	accepted = quorum_port_has_accepted() ||
-		pgq_because(reason, "%s: its quorum port %u accepts no new connection", member->name,
-					member->quorum_port);
-	PQfinish(quorum_port_conn);
-	return accepted;
-}
-
-/* Test the two connections that this server needs to follow the member. */
-static TestResult
-test_following(const QuorumMember *member, char *reason)
-{
-	TestResult	stream = test_stream(member, reason);
-
-	return stream == TEST_PASSED && !test_quorum_port(member, reason) ? TEST_FAILED : stream;
 }
 
 /*
@@ -316,18 +273,19 @@ test_following(const QuorumMember *member, char *reason)
 bool
 pgq_connection_probe_cannot_follow(const QuorumMember *member, char *reason)
 {
-	volatile bool failed;
+	PgqRemoteRequest tests[TEST_KIND_COUNT] = {0};
 
 	PG_TRY();
 	{
-		failed = test_following(member, reason) == TEST_FAILED;
+		prepare_following(member, tests);
+		pgq_remote_run_requests(tests, lengthof(tests), PGQ_STREAM_CONNECT_MS);
 	}
 	PG_FINALLY();
 	{
 		libpq_env_restore();
 	}
 	PG_END_TRY();
-	return failed;
+	return judge_following(member, tests, reason) == TEST_FAILED;
 }
 
 /*
@@ -353,32 +311,71 @@ test_rewind(const QuorumMember *member, QuorumTerm *term, char *reason)
 }
 
 /*
- * Return true, and fill in *failure, if this server could not stream from the member or rewind from
- * it.  A delayed standby is never rewound.
+ * Evaluate the tests of one member, and fill in *failure.  *is_final is set to whether another
+ * attempt would be useless.  A delayed standby is never rewound.
+ *
+ * The parallel trial of a rewind uses only the most likely database.  If it has not passed, we take
+ * the steps of a real rewind, which also try the others.
  */
-static bool
-member_fails_probe(const QuorumMember *member, PgqProbeFailure *failure)
+static TestResult
+judge_member(const QuorumMember *member, const PgqRemoteRequest *tests, PgqProbeFailure *failure,
+			 bool *is_final)
 {
-	failure->id = member->id;
-	for (int tried = 0; tried < ATTEMPTS_MAX; tried++)
-	{
-		TestResult	stream;
-		PgqSourceStatus trial;
-		QuorumTerm	term;
+	TestResult	stream = judge_following(member, tests, failure->reason);
+	PgqSourceStatus trial = PGQ_SOURCE_READY;
+	QuorumTerm	term;
 
-		if (tried > 0)
-			pgq_program_pause(RETRY_DELAY_MS);
-		stream = test_following(member, failure->reason);
-		failure->stream_failed = stream == TEST_FAILED;
-		if (failure->stream_failed)
-			continue;
-		if (stream == TEST_NOT_POSSIBLE || pgq_shared->is_delayed)
-			return false;
+	failure->id = member->id;
+	failure->stream_failed = stream == TEST_FAILED;
+	if (stream == TEST_PASSED && !pgq_shared->is_delayed &&
+		(tests[TEST_REWIND].conninfo == NULL || tests[TEST_REWIND].error != NULL))
 		trial = test_rewind(member, &term, failure->reason);
-		if (trial != PGQ_SOURCE_NO_LEADER)
-			return trial != PGQ_SOURCE_READY;
+	*is_final = trial == PGQ_SOURCE_QUERY_FAILED;
+	return trial == PGQ_SOURCE_READY ? stream : TEST_FAILED;
+}
+
+/*
+ * Add the members that this server could not stream or rewind from to result->failures.  Overwrites
+ * members[].
+ *
+ * The other members often probe at the same time, and must share the leader's spare walsenders.  If
+ * none becomes free, we may be using the only one, so that is no failure.
+ */
+static void
+probe_members(const QuorumMember **members, int count, PgqProbeResult *result)
+{
+	int			crowded_attempts = count;
+
+	for (int attempt = 1; count > 0; attempt++)
+	{
+		PgqRemoteRequest tests[QUORUM_MAX_NODES * TEST_KIND_COUNT] = {0};
+		int			remaining = 0;
+		int			delay_ms = 0;
+
+		for (int i = 0; i < count; i++)
+		{
+			prepare_following(members[i], &tests[i * TEST_KIND_COUNT]);
+			if (!pgq_shared->is_delayed)
+				pgq_rejoin_peer_prepare_trial(members[i], &tests[i * TEST_KIND_COUNT + TEST_REWIND]);
+		}
+		pgq_remote_run_requests(tests, count * TEST_KIND_COUNT, PGQ_STREAM_CONNECT_MS);
+		for (int i = 0; i < count; i++)
+		{
+			bool		is_final;
+			TestResult	outcome = judge_member(members[i], &tests[i * TEST_KIND_COUNT],
+											   &result->failures[result->count], &is_final);
+
+			if (outcome == TEST_FAILED && (is_final || attempt >= ATTEMPTS_MAX))
+				result->count++;
+			else if (outcome == TEST_FAILED || (outcome == TEST_CROWDED && attempt < crowded_attempts))
+			{
+				members[remaining++] = members[i];
+				delay_ms = Max(delay_ms, outcome == TEST_FAILED ? RETRY_DELAY_MS : CROWDED_DELAY_MS);
+			}
+		}
+		count = remaining;
+		pgq_program_pause(delay_ms);
 	}
-	return true;
 }
 
 /*
