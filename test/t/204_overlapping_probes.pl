@@ -3,7 +3,7 @@
 use QuorumTest;
 use QuorumPreload;
 
-# This library blocks a probe when it forks to run psql.  If the file hold_probe exists, the probe renames it to
+# This library blocks a probe when it forks to run a program.  If the file hold_probe exists, the probe renames it to
 # held_PID and waits until the test removes it.
 local $ENV{LD_PRELOAD} = QuorumPreload::library('hold_probe', <<'C');
 #define _GNU_SOURCE
