@@ -14,4 +14,20 @@ $sites->distances($round_trip_ms, 5, 1);
 my $began = time();
 $cluster->on_leader('INSERT INTO rows VALUES (1)');
 cmp_ok(1000 * (time() - $began), '>=', $round_trip_ms, 'a commit needs a round trip');
+
+# Run a subcommand on the first member's host.  Returns its output, or nothing if it fails.
+sub pg_quorum
+{
+	my (@arguments) = @_;
+	my @command = ($sites->inside('east'), 'pg_quorum', @arguments, '-D', $cluster->node(1)->data_dir);
+	my $output = '';
+
+	return IPC::Run::run(\@command, '>&', \$output) ? $output : '';
+}
+
+# A login takes longer than this timeout, but none of its round trips does, unless a packet is lost.
+ok($cluster->wait_until('a complete status', sub { pg_quorum('status', '--timeout=1') =~ /\A(?!.*be queried).*healthy/s }),
+	'the timeout of the command starts again with each response');
+like(pg_quorum('uri', '--format=libpq'), qr/ connect_timeout=[3-9] /, 'a connection string allows for the link');
+
 done_testing();
