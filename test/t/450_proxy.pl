@@ -139,23 +139,19 @@ sub inquiries_for
 	my $offset = length log_of($leader);
 	client($near, $user, $where, $more) for 1 .. 4;
 	my $log = substr(log_of($leader), $offset);
-	return grep { $log !~ /\[$_\].*connection authorized/ } $log =~ /\[(\d+)\].*identity="quorum_replicator"/g;
+	return scalar grep { $log !~ /\[$_\].*connection authorized/ } $log =~ /\[(\d+)\].*identity="quorum_/g;
 }
 
-sub inquiries_for_failed_logins
+# Return the distinct outcomes of failed logins of a forwarded, an ordinary, a privileged and an unknown role.
+sub failed_logins
 {
-	local $password{app} = 'wrong';
-	return inquiries_for('app', 'dbname=nowhere') + inquiries_for('unknown');
+	my ($more) = @_;
+	local @password{qw(app quiet chief)} = ('wrong') x 3;
+	my %outcomes =
+	  map { (inquiries_for($_, $more) >= 4 ? 'asked ' : '') . client($near, $_, $where, $more) =~ s/.*FATAL:  |"$_"//gr => 1 }
+	  qw(app quiet chief unknown);
+	return join '', sort keys %outcomes;
 }
-on_leader('ALTER SYSTEM SET log_connections = on', 'SELECT pg_reload_conf()');
-wait_until('connections are logged', sub { ask($leader, 'SHOW log_connections') eq 'on' });
-cmp_ok(inquiries_for_failed_logins(), '<', 4, 'a failed login causes no connection to the leader');
-ask($near, 'SELECT pg_wal_replay_pause()');
-ask($leader, 'CREATE TABLE unreplayed ()') // die;
-cmp_ok(inquiries_for_failed_logins(), '<', 4, '... nor on a lagging standby, while no session is forwarded');
-cmp_ok(inquiries_for('app'), '>=', 4, '... which asks the leader after a successful login');
-ask($near, 'SELECT pg_wal_replay_resume()');
-on_leader('ALTER SYSTEM RESET log_connections', 'SELECT pg_reload_conf()');
 
 on_leader("ALTER ROLE app SET quorum.connect_to = 'leader'");
 my $keeps_roles = IPC::Run::start(
@@ -184,6 +180,19 @@ $keeps_roles->kill_kill(grace => 1);
 is(client($_, 'app', $where), "f|$port{$leader}[0]\n", "by n$_ to the leader") for $near, $far;
 is(client($near, 'app', 'INSERT INTO t VALUES (1) RETURNING i'), "1\n", '... which takes writes');
 is(client($near, 'quiet', $where), "t|$port{$near}[0]\n", 'other roles stay');
+
+on_leader('ALTER SYSTEM SET log_connections = on', 'SELECT pg_reload_conf()');
+wait_until('connections are logged', sub { ask($leader, 'SHOW log_connections') eq 'on' });
+my $failed = "password authentication failed for user \n";
+is(failed_logins('dbname=nowhere'), $failed, 'a failed login causes no connection to the leader');
+ask($near, 'SELECT pg_wal_replay_pause()');
+ask($leader, 'CREATE TABLE unreplayed ()') // die;
+wait_until('the standby lags', sub { inquiries_for('quiet') >= 4 });
+like(failed_logins(), qr/\A${failed}DETAIL: .*not have replayed.*\nHINT: .*\n\z/, '... nor on a lagging standby');
+is(failed_logins('options=-cquorum.connect_to=leader'), "asked $failed", '... unless any role would be forwarded');
+ask($near, 'SELECT pg_wal_replay_resume()');
+on_leader('ALTER SYSTEM RESET log_connections', 'SELECT pg_reload_conf()');
+
 is(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'),
 	"f|$port{$leader}[0]\n", '... unless the connection says so');
 is(client($near, 'app', $where, 'options=-cquorum.connect_to=here'),
@@ -361,6 +370,10 @@ like(
 	client($near, 'app', $where),
 	qr/FATAL:  password authentication failed for user "app"/,
 	'a password that has changed');
+like(
+	client($near, 'app', $where, 'options=-cquorum.connect_to=standby'),
+	qr/FATAL:  password authentication failed for user "app"/,
+	'... also for a reader');
 like(client($near, 'quiet', $where, 'options=-cquorum.connect_to=leader'),
 	$rejected, 'a role that can become a superuser now');
 like(client($near, 'wire', $where), qr/FATAL:  role "wire" is not permitted to log in/, 'a role that is locked');
@@ -375,14 +388,17 @@ ask($leader, $_) // die
   "SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'three'", 'CREATE DATABASE tenant',
   "ALTER DATABASE tenant SET quorum.connect_to = 'leader'", "ALTER ROLE far SET quorum.connect_to = 'here'",
   q{DO $$ BEGIN EXECUTE format('ALTER DATABASE tenant SET app.toasted = %L', (SELECT string_agg(md5(i::text), '') FROM generate_series(1, 400) i)); END $$};
-is(client($near, $_, $where, 'dbname=tenant'),
+my $to_leader = 'options=-cquorum.connect_to=leader';
+is(client($near, $_, $where, "dbname=tenant $to_leader"),
 	"f|$port{$leader}[0]\n", "new role $_ and a new database work while replay is paused")
   for qw(fresh plain legacy);
 {
 	local @password{qw(app plain legacy)} = qw(neu wrong wrong);
-	is(client($near, 'app', $where), "f|$port{$leader}[0]\n", 'a new password works while replay is paused');
+	is(client($near, 'app', $where, $to_leader), "f|$port{$leader}[0]\n", 'a new password works while replay is paused');
+	is(client($near, 'app', $where, "host=127.0.0.1,127.0.0.1 port=$port{$near}[0],$port{$leader}[0]"),
+		"f|$port{$leader}[0]\n", '... or sends libpq to its next host, if only the role requests the leader');
 	like(
-		client($near, $_, $where, 'dbname=tenant'),
+		client($near, $_, $where, "dbname=tenant $to_leader"),
 		qr/password authentication failed/,
 		"a wrong password of new role $_ is rejected") for qw(plain legacy);
 }

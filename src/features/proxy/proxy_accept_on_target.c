@@ -279,10 +279,7 @@ validate_ticket(const PgqTicket *ticket, const char *challenge, const char *repl
 	 */
 	if (password[0] != '\0' &&
 		strcmp(password, pgq_proxy_password_fingerprint(pgq_password_get_verifier(name))) != 0)
-		ereport(FATAL,
-				(errcode(ERRCODE_INVALID_PASSWORD),
-				 errmsg("password authentication failed for user \"%s\"", name),
-				 errdetail_log("The password of the role has changed or expired.")));
+		pgq_proxy_reject_password(name, "The password of the role has changed or expired.");
 }
 
 /* ---- Assuming the client's identity ---- */

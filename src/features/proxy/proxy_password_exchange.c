@@ -74,6 +74,16 @@ exchange_password(Port *port, char *verifier, const char **detail)
 							sizeof(salt), detail);
 }
 
+/* Raise PostgreSQL's error for a wrong password.  Only the server log gets the detail. */
+void
+pgq_proxy_reject_password(const char *role, const char *detail)
+{
+	ereport(FATAL,
+			(errcode(ERRCODE_INVALID_PASSWORD),
+			 errmsg("password authentication failed for user \"%s\"", role),
+			 errdetail_log("%s", detail)));
+}
+
 /*
  * Authenticate the client in place of ClientAuthentication(), against "verifier"; NULL means that
  * the role has no valid password.  Nothing must have been sent to the client yet.  Calls
@@ -100,8 +110,6 @@ pgq_proxy_authenticate_with_verifier(Port *port, char *verifier)
 	if (status == STATUS_EOF)
 		proc_exit(0);
 	if (status != STATUS_OK)
-		ereport(FATAL,
-				(errcode(ERRCODE_INVALID_PASSWORD),
-				 errmsg("password authentication failed for user \"%s\"", port->user_name),
-				 errdetail_log("The login was checked against the role on the leader. %s", detail)));
+		pgq_proxy_reject_password(port->user_name,
+								  psprintf("The login was checked against the role on the leader. %s", detail));
 }
