@@ -7,21 +7,33 @@
 #include <poll.h>
 
 /*
- * Build the statements that remove domain types from the new table $1.  Any user can define a
- * domain, and loading the table would run its check function as superuser.  A domain column
- * therefore gets the base type, and a column whose type could contain a domain becomes text.  This
- * query runs on the leader, because types with the same names might have been redefined there.
+ * Common table expression "own", given a query for the numbers, names, types and type modifiers of
+ * columns.  It replaces each domain by its base type.  is_safe is false if that type could contain
+ * a domain, whose check function the input of a value would run as superuser.  It must be used on
+ * the leader, because types with the same names might have been redefined there.
+ */
+#define WITH_BASE_TYPES(columns) \
+"WITH RECURSIVE part (attnum, attname, type, modifier, is_base) AS (SELECT *, false FROM (" columns ") c" \
+" UNION ALL SELECT p.attnum, p.attname, t.typbasetype, t.typtypmod, true" \
+"  FROM part p JOIN pg_catalog.pg_type t ON t.oid = p.type AND t.typtype = 'd')," \
+" own AS (SELECT p.*, t.oid < 16384 OR (t.typtype IN ('b', 'e') AND (t.typelem = 0 OR e.oid < 16384" \
+"  OR e.typtype IN ('b', 'e'))) AS is_safe FROM part p" \
+"  JOIN pg_catalog.pg_type t ON t.oid = p.type AND t.typtype <> 'd'" \
+"  LEFT JOIN pg_catalog.pg_type e ON e.oid = t.typelem)"
+
+/* Return one of the type names in the array $1 whose input is not safe, or an empty string. */
+const char	undo_unsafe_type_sql[] =
+WITH_BASE_TYPES("SELECT 0, name, pg_catalog.to_regtype(name)::pg_catalog.oid, -1"
+				" FROM pg_catalog.unnest($1::pg_catalog.text[]) name")
+" SELECT coalesce(pg_catalog.min(attname), '') FROM own WHERE NOT is_safe";
+
+/*
+ * Build the statements that remove domain types from the new table $1.  A domain column gets the
+ * base type, and a column whose type could contain a domain becomes text.
  */
 static const char strip_domains_sql[] =
-"WITH RECURSIVE part AS (SELECT a.attnum, a.attname, a.atttypid AS type, a.atttypmod AS modifier, false AS is_base"
-"  FROM pg_catalog.pg_attribute a"
-"  WHERE a.attrelid = pg_catalog.to_regclass($1) AND a.attnum > 0 AND NOT a.attisdropped"
-" UNION ALL SELECT p.attnum, p.attname, t.typbasetype, t.typtypmod, true"
-"  FROM part p JOIN pg_catalog.pg_type t ON t.oid = p.type AND t.typtype = 'd'),"
-" own AS (SELECT p.*, t.oid < 16384 OR (t.typtype IN ('b', 'e') AND (t.typelem = 0 OR e.oid < 16384"
-"  OR e.typtype IN ('b', 'e'))) AS is_safe FROM part p"
-"  JOIN pg_catalog.pg_type t ON t.oid = p.type AND t.typtype <> 'd'"
-"  LEFT JOIN pg_catalog.pg_type e ON e.oid = t.typelem)"
+WITH_BASE_TYPES("SELECT attnum, attname, atttypid, atttypmod FROM pg_catalog.pg_attribute"
+				" WHERE attrelid = pg_catalog.to_regclass($1) AND attnum > 0 AND NOT attisdropped")
 " SELECT pg_catalog.format('ALTER TABLE %s ALTER %I DROP DEFAULT, ALTER %I TYPE %s', $1::pg_catalog.text, attname, attname,"
 "  CASE WHEN is_safe THEN pg_catalog.format_type(type, modifier) ELSE 'pg_catalog.text' END)"
 " FROM own WHERE is_base OR NOT is_safe ORDER BY attnum";

@@ -65,6 +65,7 @@ typedef struct TableCopy
 
 extern bool undo_find_columns_and_tables_to_copy(TableCopy *copy, const char *oid);
 
+extern const char undo_unsafe_type_sql[];
 extern bool undo_copy_rows(TableCopy *copy);
 
 extern bool set_table_unlogged_if_published(TableCopy *copy);
