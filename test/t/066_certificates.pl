@@ -145,8 +145,11 @@ for my $case (
 }
 succeeds('pg_ctl', '-D', directory(3), '-w', 'stop');
 (unlink($keys) && rename($moved, $keys) && mkdir($moved) && mkdir("$moved/obstacle")) or die "obstacle: $!\n";
+run_it('pg_ctl', '-D', directory(3), '-l', directory(3) . '/server.log', '-w', 'start');
+like(log_of(3), qr/FATAL: .*could not move directory/, 'a member does not start if it cannot move its keys');
+my $outside = PostgreSQL::Test::Utils::tempdir() . '/keys';
+(system('mv', $keys, $outside) == 0 && symlink($outside, $keys)) or die "link: $!\n";
 start(3);
-like(log_of(3), qr/WARNING: .*could not move directory/, 'a member starts even if it cannot move its keys');
 wait_until('n3 streams again', sub { (ask(3, 'SELECT status FROM pg_stat_wal_receiver') // '') eq 'streaming' });
 
 # ---- a base backup -------------------------------------------------------------------------

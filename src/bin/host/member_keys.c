@@ -95,7 +95,7 @@ key_directory_create(const char *directory)
 {
 	char	   *path = resolve_in_directory(directory, PGQ_KEY_DIR);
 
-	if (!pgq_key_directory_link(directory) && !file_exists(path))
+	if (!pgq_key_directory_link(directory))
 		pg_fatal("could not create directory \"%s\": %m", path);
 	file_write_secret(resolve_in_directory(directory, PGQ_KEY_DIR_README), PGQ_KEY_DIR_README_TEXT);
 }

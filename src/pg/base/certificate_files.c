@@ -182,11 +182,13 @@ pgq_certificate_files_init(void)
 	PgqReport	ignored;		/* guc_cluster_requirements.c reports an unusable secret */
 
 	if ((has_file(PGQ_KEY_DIR) || has_file(PGQ_KEY_DIR_TARGET)) && !pgq_key_directory_link("."))
-		ereport(WARNING,
+		ereport(FATAL,
 				(errcode_for_file_access(),
 				 errmsg("quorum: could not move directory \"%s\" to \"%s\": %m", PGQ_KEY_DIR,
 						PGQ_KEY_DIR_TARGET),
-				 errdetail("Backups that WAL-G takes of this server may contain its secrets.")));
+				 errdetail("Backups that WAL-G takes of this server would contain its secrets."),
+				 errhint("Correct the cause, or replace the directory by a symbolic link to a "
+						 "place outside the data directory.")));
 	if (pgq_secrets_load(pgq_secret_file, &secrets, &ignored))
 		(void) pgq_certificate_files_update(&secrets);
 	explicit_bzero(&secrets, sizeof(secrets));
