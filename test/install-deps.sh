@@ -143,7 +143,7 @@ if [ -n "${WAYS:-}" ]; then
 fi
 
 if [ -n "${PATRONI:-}" ]; then
-	have_tool patroni || need patroni
+	patroni --version 2>/dev/null | grep -q '^patroni [4-9]' || need patroni
 	/usr/bin/python3 -c 'import etcd' 2>/dev/null || need python3-etcd
 	[ -x /usr/bin/etcd ] || [ -x "$tools/etcd" ] || need etcd-server
 	have_tool curl || need curl
@@ -312,6 +312,13 @@ case $list in *" etcd-server"*)
 	mkdir -p "$tools"
 	dpkg-deb --fsys-tarfile "$fetched"/etcd-server_*.deb | tar -xO ./usr/bin/etcd >"$fetched/etcd"
 	install "$fetched/etcd" "$tools" ;;
+esac
+case $list in *" patroni"*)
+	if ! apt-cache show patroni 2>/dev/null | grep -q '^Version: [4-9]'; then
+		download patroni
+		download python3-ydiff
+		list="$(echo "$list" | sed 's/ patroni//') $(echo "$fetched"/patroni_*.deb "$fetched"/python3-ydiff_*.deb)"
+	fi ;;
 esac
 case $list in *" check-patroni"*)
 	if ! apt-cache show check-patroni >/dev/null 2>&1; then
