@@ -3,7 +3,7 @@
 #
 # loop_wait and ttl have their documented minimums.  primary_start_timeout = 0 makes Patroni fail over as soon as
 # it finds PostgreSQL dead, so the ttl has to expire only if a host is lost.  Synchronous mode is not strict: the new
-# primary does not wait for a standby.  etcd has one member, which saves its own round trips.
+# primary does not wait for a standby.  By default etcd has one member, which saves its own round trips.
 package PatroniCluster;
 
 use strict;
@@ -14,6 +14,7 @@ use QuorumNodes;
 use Time::HiRes ();
 
 my $etcd = first { -x } '/usr/bin/etcd', '/usr/local/lib/pg_quorum-tools/etcd';    # see install-deps.sh
+our $password = 'members';
 our %settings =
   (loop_wait => 1, retry_timeout => 3, ttl => 20, primary_start_timeout => 0, synchronous_mode => JSON::PP::true);
 
@@ -26,8 +27,8 @@ sub versions
 }
 
 # Start the cluster.  Takes the workspace, and bindir, template and settings as QuorumNodes->new does.
-# In a QuorumNet, the servers run on the hosts after the first hosts_in_use, and etcd runs in the hub.
-# With plain_http, the REST API does not use TLS.
+# In a QuorumNet, the servers run on the hosts after the first hosts_in_use, and etcd runs in the hub, or with
+# etcd_on_hosts on each of those hosts.  With plain_http, the REST API does not use TLS.
 sub new
 {
 	my ($class, $workspace, %options) = @_;
@@ -55,7 +56,7 @@ sub new
 		$self->{key},
 		'-out',
 		$self->{certificate});
-	$self->start_etcd;
+	$self->place_etcd($options{etcd_on_hosts});
 	my ($first, @others) = $servers->nodes;
 	$servers->init_first;
 	$self->start_patroni($first);
@@ -74,20 +75,33 @@ sub new
 
 sub servers { my ($self) = @_; return $self->{servers} }
 
+# Choose the addresses of etcd's members, and start them.
+sub place_etcd
+{
+	my ($self, $on_hosts) = @_;
+	local $ENV{QUORUM_PORTS} = 1 + max map { $_->{quorum_port} } $self->{servers}->nodes;
+	my @places = $on_hosts ? $self->{servers}->nodes : { name => 'hub', host => $self->{etcd_host} };
+
+	@$self{qw(etcd_port etcd_peer_port)} = QuorumNodes::free_ports(2);
+	$self->{etcd_members} = join ',', map { "$_->{name}=http://$_->{host}:$self->{etcd_peer_port}" } @places;
+	$self->start_etcd($_) for @places;
+	return;
+}
+
 sub start_etcd
 {
-	my ($self) = @_;
-	local $ENV{QUORUM_PORTS} = 1 + max map { $_->{quorum_port} } $self->{servers}->nodes;
-	my ($client_port, $peer_port) = QuorumNodes::free_ports(2);
-	my ($client, $peer) = ("https://$self->{etcd_host}:$client_port", "http://127.0.0.1:$peer_port");
+	my ($self, $place) = @_;
+	my $client = "https://$place->{host}:$self->{etcd_port}";
+	my $peer = "http://$place->{host}:$self->{etcd_peer_port}";
+	my $directory = "$self->{workspace}/etcd-$place->{name}";
 
-	$self->{etcd} = "$self->{etcd_host}:$client_port";
-	QuorumNodes::run_server(
-		{ log => "$self->{workspace}/etcd.log" }, $etcd,
-		"--data-dir=$self->{workspace}/etcd", "--listen-client-urls=$client",
-		"--advertise-client-urls=$client", "--cert-file=$self->{certificate}",
-		"--key-file=$self->{key}", "--listen-peer-urls=$peer",
-		"--initial-advertise-peer-urls=$peer", "--initial-cluster=default=$peer");
+	$place->{etcd_pid} = QuorumNodes::run_server(
+		{ log => "$directory.log", number => $place->{number} }, $etcd,
+		"--name=$place->{name}", "--data-dir=$directory",
+		"--listen-client-urls=$client", "--advertise-client-urls=$client",
+		"--cert-file=$self->{certificate}", "--key-file=$self->{key}",
+		"--listen-peer-urls=$peer", "--initial-advertise-peer-urls=$peer",
+		"--initial-cluster=$self->{etcd_members}");
 	return;
 }
 
@@ -96,11 +110,17 @@ sub start_patroni
 {
 	my ($self, $node) = @_;
 	my ($api, $address) = map { "$node->{host}:$node->{$_}" } qw(quorum_port port);
-	my %login = (username => 'postgres', sslmode => 'require');
+	my %login = (username => 'postgres', password => $password, sslmode => 'require');
+	my $etcd_host = $node->{etcd_pid} ? $node->{host} : $self->{etcd_host};
 	my %config = (
 		scope => 'drill',
 		name => $node->{name},
-		etcd3 => { host => $self->{etcd}, protocol => 'https', cacert => $self->{certificate} },
+		etcd3 => {
+			hosts => "$etcd_host:$self->{etcd_port}",
+			use_proxies => JSON::PP::true,    # use only the nearest member
+			protocol => 'https',
+			cacert => $self->{certificate}
+		},
 		restapi => {
 			listen => $api,
 			connect_address => $api,
@@ -134,32 +154,26 @@ sub start_patroni
 	return;
 }
 
-# Change the dynamic configuration, and wait until every member has saved it.
-sub reconfigure
+# The request may time out during a long replay, while the switchover continues.
+sub switch_over
 {
-	my ($self, $leader, %changes) = @_;
-	my $servers = $self->{servers};
-
-	QuorumNodes::run_or_die($self->curl($leader, 'config'), '-X', 'PATCH', '-d', JSON::PP::encode_json(\%changes));
-	for my $node ($servers->nodes)
-	{
-		my $is_saved = sub {
-			my $saved = JSON::PP::decode_json(join '', QuorumNodes::read_lines("$node->{dir}/patroni.dynamic.json"));
-			return !grep { $saved->{$_} != $changes{$_} } keys %changes;
-		};
-		$servers->wait_for(60, "Patroni on $node->{name} has the new configuration", $is_saved, \&pause);
-	}
+	my ($self, $leader) = @_;
+	my $answer = QuorumNodes::run_or_die(
+		'curl', '-s', '--noproxy', '*', '--cacert', $self->{certificate}, '-d',
+		qq({"leader": "$leader->{name}"}),
+		"https://$leader->{host}:$leader->{quorum_port}/switchover");
+	$answer =~ /switched over|status unknown/i or die "Patroni refuses the switchover: $answer\n";
 	return;
 }
 
-# Kill Patroni and PostgreSQL on one host, as a power failure would.
+# Kill Patroni, PostgreSQL and any etcd on one host, as a power failure would.
 sub kill_member
 {
 	my ($self, $node) = @_;
 	my $servers = $self->{servers};
 
 	QuorumNodes::note_segments($servers->pids($node));
-	kill 'KILL', $node->{patroni_pid};
+	kill 'KILL', grep { defined } @$node{qw(patroni_pid etcd_pid)};
 	$servers->wait_for(60, 'the killed server is gone', sub { !$servers->signal_all($node, 'KILL') });
 	unlink "$node->{dir}/postmaster.pid";
 	return;

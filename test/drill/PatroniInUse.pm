@@ -39,16 +39,4 @@ sub sync_standby
 	return first { "$_->{name}\n" eq $name && $self->has_role($_, 'sync') } $self->{servers}->nodes;
 }
 
-# The request may time out during a long replay, while the switchover continues.
-sub switch_over
-{
-	my ($self, $leader) = @_;
-	my $answer = QuorumNodes::run_or_die(
-		'curl', '-s', '--noproxy', '*', '--cacert', $self->{certificate}, '-d',
-		qq({"leader": "$leader->{name}"}),
-		"https://$leader->{host}:$leader->{quorum_port}/switchover");
-	$answer =~ /switched over|status unknown/i or die "Patroni refuses the switchover: $answer\n";
-	return;
-}
-
 1;

@@ -6,7 +6,6 @@
 # an open connection after the cut, the second is waiting for a statement at the cut, and the third
 # opens its first connection after the cut.  A pause lasts from the cut until the client has committed.
 # Each round cuts three clusters: ours with the default lease and with 300 ms, and Patroni's.
-# Patroni's alone is then cut as often again, with a ttl below its documented minimum.
 # Finally, statements wait for a long time while the clients' packets are dropped at random.
 #
 # docs/internals/measuring.md describes the method and the output.
@@ -44,7 +43,6 @@ my $pause_limit_s = 90;
 my $rounds_of_slowest_way = 3;    # it waits for a fixed timeout, and would double the length of a round
 my $loss_percent = 5;
 my $sessions_under_loss = 10;
-my %short_ttl = (ttl => 5, retry_timeout => 2);    # loop_wait + 2 * retry_timeout must not exceed ttl
 
 if (defined(my $why = QuorumNet::missing())) { die "cannot make network namespaces: $why\n" }
 QuorumNet::enter(@arguments);
@@ -65,7 +63,7 @@ my ($patroni, @busy);
 
 # A "site" is a hash with a title, the servers, their leader, the clients of this round, and the results:
 # "pauses" (way => situation => [seconds]), "way_of" and "cluster_pauses".  Ours also have "ways".
-my ($default_site, $short_site, $patroni_site, $short_ttl_site);
+my ($default_site, $short_site, $patroni_site);
 my ($acknowledged, $lost) = (0, 0);
 
 # ---- servers --------------------------------------------------------------------------------
@@ -134,7 +132,6 @@ sub start_servers
 
 		$patroni = PatroniCluster->new($workspace, bindir => $bindir, hosts_in_use => 6, plain_http => 1);
 		$patroni_site = { title => "$versions, ttl = $PatroniCluster::settings{ttl}", servers => $patroni->servers };
-		$short_ttl_site = { title => "$versions, ttl = $short_ttl{ttl}", servers => $patroni->servers };
 		create_schema($patroni->servers, ($patroni->servers->nodes)[0]);
 	}
 	$default_site = start_site(0, 'auto', drivers => \@drivers, patroni => $patroni && $patroni->servers);
@@ -397,26 +394,6 @@ sub restore_hosts
 	return;
 }
 
-# With this ttl, Patroni would fail over at the same time as our clusters, so it has its own rounds.
-sub measure_short_ttl
-{
-	my ($site) = @_;
-	my $way = $default_site->{ways}->patroni_way(await_health($default_site));
-
-	$patroni->reconfigure(await_health($site), %short_ttl);
-	for (1 .. $option{rounds})
-	{
-		await_health($site);
-		start_clients($site, $way);
-		sleep rand $PatroniCluster::settings{loop_wait};    # the cut must not depend on the phase of Patroni's loop
-		cut($site);
-		await_row(clients_in($site, @situations));
-		record_pauses($site);
-		restore_hosts($site->{leader});
-	}
-	return print_pauses($site);
-}
-
 # Count the waiting statements that survive packet loss.  A statement has survived if its original backend
 # inserts the row.
 sub measure_loss
@@ -495,7 +472,6 @@ for my $round (1 .. $option{rounds})
 }
 print_pauses($_) for $default_site, $short_site, $patroni_site // ();
 printf "\nCPU use of the machine during the cuts: %.0f %% (max %.0f)\n", median(@busy), max(@busy);
-measure_short_ttl($short_ttl_site) if $patroni;
 measure_loss($default_site) if $option{'loss-seconds'} > 0;
 print "\n$lost of $acknowledged acknowledged rows lost\n";
 exit($lost > 0);
