@@ -26,8 +26,12 @@ sub pg_quorum
 }
 
 # A login takes longer than this timeout, but none of its round trips does, unless a packet is lost.
-ok($cluster->wait_until('a complete status', sub { pg_quorum('status', '--timeout=1') =~ /\A(?!.*be queried).*healthy/s }),
+ok( $cluster->wait_until(
+		'a complete status',
+		sub { pg_quorum('status', '--timeout=1') =~ /\A(?!.*be queried).*healthy/s }),
 	'the timeout of the command starts again with each response');
 like(pg_quorum('uri', '--format=libpq'), qr/ connect_timeout=[3-9] /, 'a connection string allows for the link');
+my ($interval_ms) = pg_quorum('uri', '--format=haproxy', '--http-port=8008') =~ / inter (\d+)ms /;
+cmp_ok($interval_ms // 0, '>', $round_trip_ms + 50, "HAProxy's checks allow for the link");
 
 done_testing();
