@@ -46,6 +46,9 @@ typedef struct Clone
 	const char *leader_directory;	/* the leader's data_directory */
 	const char *leader_cert_file;	/* its ssl_cert_file */
 	const char *leader_key_file;	/* its ssl_key_file */
+	const char *leader_files[CONFIG_FILES];	/* its config_file, hba_file and ident_file */
+	const char *leader_library_path;	/* its dynamic_library_path */
+	bool		leader_has_ssl;
 	const char *wal_directory;	/* NULL = pg_wal is inside the data directory */
 	TablespaceMapping tablespaces[TABLESPACES_MAX];
 	int			tablespace_count;
@@ -86,8 +89,8 @@ extern void leader_rules_write(const Clone *clone, ConfigFile file, const char *
 /* ---- leader_config.c ---- */
 
 extern bool leader_config_read(PGconn *conn);
-extern bool leader_config_locate(Clone *clone, PGconn *conn);
-extern bool leader_config_check(const Clone *clone, PGconn *conn, Settings *inherited);
+extern void leader_config_locate(Clone *clone, PGconn *conn);
+extern bool leader_config_check(const Clone *clone, Settings *inherited);
 extern bool leader_config_write_settings(const Clone *clone, Settings *settings);
 extern void leader_config_print_differences(const Clone *clone);
 extern const char *leader_config_rules(const char *source);

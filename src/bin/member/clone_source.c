@@ -26,7 +26,7 @@ reason_unfit_as_source(const Survey *survey, const Member *member)
 		return "it needs a rewind";
 	if (!member->streaming || member_get_status_view_column(member, "leader") == NULL || lag == NULL)
 		return member->reason != NULL ? member->reason : "it is not streaming WAL";
-	if (member_query_is_delayed(survey, member))
+	if (member_is_delayed(member))
 		return "it is a delayed standby";
 	if (atoll(lag) > (long long) QUORUM_UPSTREAM_MAX_LAG_BYTES)
 		return psprintf("it is %lld MB behind", atoll(lag) / (1024 * 1024));

@@ -52,6 +52,7 @@ extern int	join_with_token(Join *join, Token *token);
 typedef bool (*JoinStep) (Join *join, const Survey *survey, PGconn *leader);
 
 extern const Survey *join_leader_connect(Join *join);
+extern const Survey *join_leader_reconnect_if_stale(Join *join);
 extern void join_leader_retain_slots(void);
 extern void join_leader_disconnect(void);
 extern bool join_leader_run_step(Join *join, JoinStep step, int grace_ms);

@@ -13,8 +13,10 @@
 #define LEADER_CHANGES_MAX		5	/* in one run of the command */
 #define FIRST_WAIT_SECONDS		30
 #define ELECTION_WAIT_SECONDS	60
-#define WATCH_INTERVAL_MS		3000
 #define GRACE_POLL_MS			250
+
+/* A survey blocks us for a whole login, so it must be rare on a long link. */
+#define WATCH_INTERVAL_MS		(3000 * (1 + link_allowance_seconds()))
 
 /* How to reach the cluster. */
 static const CommonOptions *common;
@@ -65,6 +67,24 @@ join_leader_connect(Join *join)
 	(void) survey_connect_leader_or_exit(&current, common, seconds);
 	add_members_to_token(join, current);
 	return current;
+}
+
+/*
+ * Like join_leader_connect(), but keep the survey if its leader still accepts writes with the same
+ * members.  A survey that lists the new server is never kept, because we may have restarted that.
+ */
+const Survey *
+join_leader_reconnect_if_stale(Join *join)
+{
+	const Endpoint *leader = current->leader->endpoint;
+	PGresult   *row = query_quietly(leader->conn, "SELECT term, member_set FROM quorum.status WHERE gate = 'open'",
+									current->spec->timeout_ms);
+	bool		unchanged = is_same_value(result_field(row, 0, "term"), current->term) &&
+		is_same_value(result_field(row, 0, "member_set"), endpoint_status_field(leader, "member_set"));
+
+	PQclear(row);
+	return unchanged && survey_find_member(current, join->clone.name) == NULL ?
+		current : join_leader_connect(join);
 }
 
 /* Keep the current connections, and so their temporary slots, until join_leader_disconnect(). */

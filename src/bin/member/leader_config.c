@@ -50,16 +50,20 @@
 	"datestyle iso, mdy|default_text_search_config pg_catalog.english|ssl_* *ssl-cert-snakeoil*|" \
 	"log_line_prefix %m ?%p? %q%u@%d "
 
+#define CERTIFICATE_COLUMN \
+	" CASE WHEN current_setting('ssl')::bool THEN current_setting('ssl_cert_file') END AS certificate"
+
 /* Every member applies the cluster-wide settings itself.  An empty value is returned as NULL. */
 static const char configuration_sql[] =
 "SELECT CASE WHEN source = 'auto' AND lower(name) IN (SELECT lower(s.name) FROM quorum.settings s)"
-" THEN 'cluster' ELSE source END AS source, name, coalesce(value, '') AS value, in_backup"
-" FROM quorum.get_configuration()";
+" THEN 'cluster' ELSE source END AS source, name, coalesce(value, '') AS value, in_backup,"
+CERTIFICATE_COLUMN " FROM quorum.get_configuration()";
 
 /* The substitute if the extension is older than 1.7, or our role may not call that function. */
 static const char old_configuration_sql[] =
 "SELECT 'file' AS source, name, reset_val AS value,"
-" starts_with(sourcefile, current_setting('data_directory') || '/') AS in_backup FROM pg_settings"
+" starts_with(sourcefile, current_setting('data_directory') || '/') AS in_backup,"
+CERTIFICATE_COLUMN " FROM pg_settings"
 " WHERE source = 'command line' OR sourcefile !~ '/postgresql.auto.conf$'";
 
 /* What we have read from the leader.  Each list has only the last value of a setting. */
@@ -168,8 +172,7 @@ leader_config_read(PGconn *conn)
 	memset(&leader, 0, sizeof(leader));
 	leader.rows = rows;
 	leader.is_complete = is_complete;
-	leader.has_own_certificate =
-		is_own_certificate(sql_get_value(conn, "SELECT current_setting('ssl_cert_file') WHERE current_setting('ssl')::bool"));
+	leader.has_own_certificate = is_own_certificate(result_field(rows, 0, "certificate"));
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
 		const char *source = result_field(rows, i, "source");
@@ -203,9 +206,9 @@ leader_config_rules(const char *source)
 /*
  * If nothing on this host has told where its configuration is, assume that its service resembles
  * the leader's: use the files that exist here under the same paths, unless they belong to another
- * server.  Logs an error and returns false on failure.
+ * server.
  */
-bool
+void
 leader_config_locate(Clone *clone, PGconn *conn)
 {
 	LocalServer *server = &clone->server;
@@ -216,14 +219,12 @@ leader_config_locate(Clone *clone, PGconn *conn)
 	if (server->config_directory != NULL || server->files[MAIN_FILE] != NULL ||
 		(recorded != NULL && matches(LOCATING_OPTIONS, recorded)) ||
 		pgq_is_local_address(PQhostaddr(conn), false))
-		return true;
+		return;
 	for (int i = 0; i < CONFIG_FILES; i++)
 	{
-		const char *path = sql_get_value(conn, psprintf("SHOW %s", config_file_settings[i]));
+		const char *path = clone->leader_files[i];
 		const char *data = "/";
 
-		if (path == NULL)
-			return false;
 		if (path_is_prefix_of_path(clone->leader_directory, path) ||
 			(server->files[MAIN_FILE] != NULL ? clone_config_sets(clone, config_file_settings[i]) :
 			 is_same_value(path, settings_get(&leader.files, config_file_settings[i]))))
@@ -244,7 +245,6 @@ leader_config_locate(Clone *clone, PGconn *conn)
 		pg_log_warning_hint("If the service of this host reads other files, name their directory with --config-dir.");
 		break;
 	}
-	return true;
 }
 
 /* ---- the files of this host ---- */
@@ -533,7 +533,7 @@ check_listen_addresses(const Clone *clone, const HostConfig *host)
  * after logging an error if the server could not start with them on this host.
  */
 bool
-leader_config_check(const Clone *clone, PGconn *conn, Settings *inherited)
+leader_config_check(const Clone *clone, Settings *inherited)
 {
 	bool		will_copy = is_copied(clone) && !clone_has_join_marker(clone);
 	const HostConfig *host = read_host_config(clone, !will_copy, clone->restored);
@@ -551,7 +551,7 @@ leader_config_check(const Clone *clone, PGconn *conn, Settings *inherited)
 			settings_add(inherited, name, value);
 	}
 	return server_is_running(clone->server.directory) ||
-		(check_paths(clone, inherited, is_true(sql_get_value(conn, "SELECT current_setting('ssl')::bool"))) &&
+		(check_paths(clone, inherited, clone->leader_has_ssl) &&
 		 check_values(inherited) && check_listen_addresses(clone, host));
 }
 
