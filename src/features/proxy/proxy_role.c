@@ -37,6 +37,7 @@
 #include "auth/auth.h"
 #include "base/background_worker.h"
 #include "base/conninfo.h"
+#include "base/database_list_file.h"
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "commit/commit_gate_and_lease.h"
@@ -148,31 +149,50 @@ try_claim_role_update(void)
 }
 
 /*
- * If the proxy role is missing or has the wrong password, start a background worker that fixes it,
- * connected to the given database.  Does not wait for the worker, and only logs a failure to start
- * it.  Does nothing unless this server is a leader that accepts clients.
+ * Return the database that the members use among themselves.  In a client's database, an extension
+ * such as Citus would copy the role and its password to other clusters, or reject the statements.
+ */
+static Oid
+find_members_database(void)
+{
+	PgqDatabaseList candidates;
+	Oid			database = InvalidOid;
+
+	pgq_database_list_load_candidates(&candidates, "");
+	for (int i = 0; i < candidates.count && !OidIsValid(database); i++)
+		database = pgq_proxy_find_database(candidates.names[i]);
+	return database;
+}
+
+/*
+ * If the proxy role is missing or has the wrong password, start a background worker that fixes it.
+ * Does not wait for the worker, and only logs a failure to start it.  Does nothing unless this
+ * server is a leader that accepts clients.
  */
 void
 pgq_proxy_launch_role_repair_if_needed(Oid database)
 {
 	static BackgroundWorkerHandle *process = NULL;
-	PgqBgworkerSpec job = {"pg_quorum role", "pgq_proxy_role_main", BgWorkerStart_RecoveryFinished, true,
-	ObjectIdGetDatum(database)};
+	PgqBgworkerSpec job = {"pg_quorum role", "pgq_proxy_role_main", BgWorkerStart_RecoveryFinished, true, 0};
 	PgqPasswords passwords;
+	bool		is_up_to_date;
 
-	if (RecoveryInProgress() || !pgq_gate_is_open_with_valid_lease() || !OidIsValid(database) ||
+	if (RecoveryInProgress() || !pgq_gate_is_open_with_valid_lease() ||
 		pgq_bgworker_is_running(&process))
 		return;
 	pgq_proxy_derive_role_passwords(&passwords);
-	if (!is_role_up_to_date(&passwords) && try_claim_role_update() &&
-		!pgq_bgworker_start(&job, &process))
+	is_up_to_date = is_role_up_to_date(&passwords);
+	explicit_bzero(&passwords, sizeof(passwords));
+	if (is_up_to_date || !try_claim_role_update())
+		return;
+	job.arg = ObjectIdGetDatum(find_members_database());
+	if (!pgq_bgworker_start(&job, &process))
 		ereport(LOG,
 				(errmsg("quorum: could not set up role \"%s\" for forwarded sessions",
 						PGQ_PROXY_ROLE),
 				 errdetail("The background worker that creates or updates the role could not be "
 						   "started. Other members need the role to forward sessions."),
 				 errhint("max_worker_processes may be too low.")));
-	explicit_bzero(&passwords, sizeof(passwords));
 }
 
 /*
