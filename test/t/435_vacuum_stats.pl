@@ -1,8 +1,8 @@
-# Test that the table statistics that autovacuum uses reach the next leader, and the former leader when it returns.
+# Test that the table statistics that autovacuum uses reach the next leader.
 #
 # After a switchover the statistics must be complete; after a crash they are those last written to the WAL.  A standby
-# that lacks memory for them must continue replay.  Also test that a standby prewarms the pages that the leader uses,
-# within the memory limit of its cgroup.
+# only saves them, and must continue replay if it cannot.  Also test that a standby prewarms the pages that the leader
+# uses, within the memory limit of its cgroup.
 
 use QuorumTest;
 use QuorumPreload;
@@ -67,9 +67,7 @@ ssize_t pread(int fd, void *text, size_t size, off_t at)
 }
 C
 
-# Reserved memory would hide the shortage below.
-my $conf = "autovacuum = off\nmax_locks_per_transaction = 512\nmin_dynamic_shared_memory = 0\n";
-my $cluster = QuorumCluster->new('counters', nodes => 4, conf => $conf);
+my $cluster = QuorumCluster->new('counters', nodes => 4, conf => "autovacuum = off\nmax_locks_per_transaction = 512\n");
 my $first = $cluster->leader;
 my ($second, $third, $fourth) = $cluster->followers;
 
@@ -77,17 +75,31 @@ my $counters =
   q{SELECT concat_ws(' ', n_live_tup, n_dead_tup, n_mod_since_analyze, n_ins_since_vacuum, vacuum_count, last_analyze IS NOT NULL)
 	FROM pg_stat_user_tables WHERE relname = 't'};
 my $scans = q{SELECT idx_scan FROM pg_stat_user_indexes WHERE indexrelname = 't_pkey'};
-my $entries = q{SELECT count(*) FROM pg_stat_user_tables WHERE n_live_tup = 3};
 
-# Check that a statistics query on $node soon returns $answer.  The checkpoint makes the leader send its statistics.
+sub saved_file { my ($node) = @_; return $node->data_dir . '/pg_stat_tmp/pg_quorum_saved_counters' }
+
+# Make the leader send its statistics, by a checkpoint, and wait until these standbys have saved them.
+sub send_to
+{
+	my (@standbys) = @_;
+	my $leader = $cluster->leader;
+
+	$leader->safe_psql('postgres', 'CHECKPOINT');
+	$cluster->wait_for_replay($_) for @standbys;
+	unlink map { saved_file($_) } @standbys;
+	$leader->safe_psql('postgres', 'CHECKPOINT');
+	return $cluster->wait_until(
+		'the standbys have saved the counters',
+		sub {
+			!grep { !-s saved_file($_) } @standbys;
+		});
+}
+
+# Check that a new leader soon has these counters.
 sub knows
 {
-	my ($node, $question, $answer, $what) = @_;
-	my $found;
-
-	$cluster->leader->safe_psql('postgres', 'CHECKPOINT');
-	$cluster->wait_until($what, sub { $found = $cluster->ask($node, $question) // ''; return $found eq $answer }, 30);
-	return is($found, $answer, $what);
+	my ($node, $answer, $what) = @_;
+	return is_eventually(sub { $cluster->ask($node, $counters) }, $answer, $what);
 }
 
 $first->safe_psql('postgres', $_)
@@ -99,58 +111,42 @@ my $uses = $first->safe_psql('postgres', $scans);
 cmp_ok($uses, '>', 0, 'the index is in use');
 is($first->safe_psql('postgres', $counters), '910 190 290 100 1 t', 'the leader counts');
 
-# ---- memory is short on a standby ---------------------------------------------------------------
-
-my ($startup) = $cluster->process($third, qr/: startup /);
-my ($size) = slurp_file("/proc/$startup/status") =~ /^VmSize:\s+(\d+) kB/m;
-my $log = $cluster->log_size($third);
-
-# With exit_on_error, any error in the startup process would stop the server, even inside PG_TRY.
-$third->safe_psql('postgres', 'ALTER SYSTEM SET exit_on_error = on');
-$third->reload;
-
-# Limit the startup process's memory, and create many temporary tables, which have statistics but no files on standbys.
-system_or_bail('prlimit', "--pid=$startup", '--as=' . ($size + 500) * 1024 . ':');
-my $session = $cluster->session($first);
-$session->ask(
-	q{DO $$ BEGIN FOR i IN 1 .. 5000 LOOP
-	EXECUTE format('CREATE TEMP TABLE m%s AS SELECT generate_series(1, 3)', i);
-	IF i % 250 = 0 THEN COMMIT; END IF;
-END LOOP; END $$}, 120) // die 'the tables were not created in time';
-$session->ask('SELECT pg_stat_force_next_flush()', 20);
-$first->safe_psql('postgres', 'CHECKPOINT');
-$cluster->wait_for_log($third, qr/could not apply the cache and vacuum statistics of the leader: .*memory/, $log);
-$first->safe_psql('postgres', 'CREATE TABLE later ()');
-$cluster->wait_for_replay($third);
-is($cluster->ask($third, q{SELECT count(*) FROM pg_class WHERE relname = 'later'}),
-	1, 'a standby without memory for counters replays on');
-system_or_bail('prlimit', "--pid=$startup", '--as=unlimited:');
-$third->safe_psql('postgres', 'ALTER SYSTEM RESET exit_on_error');
-$third->reload;
-knows($third, $entries, 5000, 'it takes them when there is memory again');
-
-# ---- a standby that ignores the records ---------------------------------------------------------
+# ---- standbys save the records, or ignore them --------------------------------------------------
 
 $fourth->safe_psql('postgres', 'ALTER SYSTEM SET quorum.transfer_stats = off');
 $fourth->reload;
 $cluster->wait_until('the setting', sub { return $cluster->ask($fourth, 'SHOW quorum.transfer_stats') eq 'off' });
-$first->safe_psql('postgres', 'CREATE TABLE ignored AS SELECT generate_series(1, 7)');
-my $ignored = q{SELECT n_live_tup FROM pg_stat_user_tables WHERE relname = 'ignored'};
-knows($third, $ignored, 7, 'the counters of a new table arrive');
-$cluster->wait_for_replay($fourth);
-is($cluster->ask($fourth, $ignored), 0, '... except on a standby with quorum.transfer_stats = off');
+send_to($second);
+$cluster->wait_for_replay($_) for $third, $fourth;
+unlink saved_file($third), saved_file($fourth);
+mkdir saved_file($third) or die "mkdir: $!\n";
+send_to($second);
+is($cluster->ask($second, $counters), '0 0 0 0 0 f', "replay does not change a standby's statistics");
+$cluster->wait_for_log($third, qr/could not write file "pg_stat_tmp.pg_quorum_saved_counters"/, 0);
+$first->safe_psql('postgres', 'CREATE TABLE later ()');
+$cluster->wait_for_replay($_) for $third, $fourth;
+is($cluster->ask($third, q{SELECT count(*) FROM pg_class WHERE relname = 'later'}),
+	1, 'a standby that cannot save the counters continues to replay');
+ok(!-e saved_file($fourth), 'one with quorum.transfer_stats = off saves none');
+rmdir saved_file($third) or die "rmdir: $!\n";
 $fourth->safe_psql('postgres', 'ALTER SYSTEM RESET quorum.transfer_stats');
 $fourth->reload;
 
 # ---- switchovers ---------------------------------------------------------------------------------
 
+# Make pg_class_oid_index a large file that is often used.
+$first->safe_psql(
+	'postgres', q{DO $$ BEGIN FOR i IN 1 .. 5000 LOOP
+	EXECUTE format('CREATE TEMP TABLE m%s () ON COMMIT DROP', i);
+	IF i % 2500 = 0 THEN COMMIT; END IF;
+END LOOP; END $$});
+
 $first->safe_psql('postgres', 'CREATE TABLE gone AS SELECT generate_series(1, 3)');
-knows($second, $entries, 5001, 'a standby hears of a new table');
+send_to($second);
 my $gone = 'SELECT pg_stat_have_stats($$relation$$, (SELECT oid FROM pg_database WHERE datname = current_database()), '
   . $first->safe_psql('postgres', q{SELECT 'gone'::regclass::oid}) . ')';
-is($cluster->ask($second, $gone), 't', '... and has an entry for it');
+is($cluster->ask($first, $gone), 't', 'the leader has an entry for a new table');
 $first->safe_psql('postgres', 'DROP TABLE gone');
-undef $session;
 $first->safe_psql('postgres', $_)
   for 'DELETE FROM t WHERE i <= 200', 'CREATE TABLE pages AS SELECT repeat($$x$$, 1000) FROM generate_series(1, 12000)';
 
@@ -203,20 +199,18 @@ my ($often, $once) =
 ok( grep({ $_ eq $often } @names[ 0 .. $small[0] - 1 ]),
 	'... of large files first, as the list may have no room for all');
 ok(grep({ $_ eq $once } @names[ $small[-1] + 1 .. $#names ]), '... and last what was used once');
-is( $second->safe_psql('postgres', $counters),
-	'900 200 300 100 1 t',
-	'after a planned change the new leader knows all that the old one did');
+knows($second, '900 200 300 100 1 t', 'after a planned change the new leader knows all that the old one did');
 is($second->safe_psql('postgres', $gone), 'f', '... and has no entry for a table that is gone');
 cmp_ok($second->safe_psql('postgres', $scans), '>=', $uses, '... and that the index is in use');
+ok(!-e saved_file($second), '... and has removed the saved counters');
 $cluster->wait_for_replay($first);
-is($cluster->ask($first, $counters), '900 200 300 100 1 t', 'so does the old one');
 
 # Limit memory to 20 chunks, and report most chunks as already cached, so that few are left to read.
 forget($first, 'blocks_read');
 pretend($first, 'limit', 20 * 131072 . "\n");
 pretend($first, 'most_pieces');
 $cluster->let_lead($first);
-is($first->safe_psql('postgres', $counters), '900 200 300 100 1 t', '... when it leads again');
+knows($first, '900 200 300 100 1 t', 'the old leader has the counters when it leads again');
 $cluster->wait_until('a look at the limit',
 	sub { return -s $first->data_dir . '/limit_read' && !$cluster->process($first, qr/pg_quorum warm/) });
 cmp_ok(blocks($first), '<', 10 * 16, 'a server reads no more than its group has memory for');
@@ -234,8 +228,9 @@ $cluster->wait_for_followers;
 
 # ---- a failover ----------------------------------------------------------------------------------
 
+knows($second, '900 200 300 100 1 t', 'the counters survive another switchover');
 $second->safe_psql('postgres', 'INSERT INTO t SELECT generate_series(1101, 1150)');
-knows($_, $counters, '950 200 350 150 1 t', "$_->{quorum_name} hears of new rows") for $first, $third;
+send_to($first, $third, $fourth);
 
 # Run a query on a standby that needs more than half of its memory limit.  The table is twice as large as
 # shared_buffers, so at least 2,000 blocks come from files, whatever replay has left in the buffers.
@@ -265,11 +260,8 @@ $cluster->wait_until(
 forget($_, 'pieces_read') for $first, $third, $fourth;
 $cluster->kill_all($second);
 my $next = $cluster->leader;
-is($next->safe_psql('postgres', $counters), '950 200 350 150 1 t', 'after a kill the new leader knows what was told');
+knows($next, '950 200 350 150 1 t', 'after a kill the new leader knows what was told');
 $cluster->wait_until('reads of the new leader', sub { return pieces($next) >= 30 }, 20);
 cmp_ok(pieces($next), '>=', 30, '... and reads at once what it has lost of the pages, or had left out');
-$cluster->start($second);
-$cluster->wait_for_followers;
-knows($second, $counters, '950 200 350 150 1 t', 'so does the old one when it is back');
 
 done_testing();

@@ -25,6 +25,7 @@ typedef struct PgqPrewarmShared
 									 * none */
 	pg_atomic_uint64 counters_hash;	/* hash of all counters as of that record, encoded */
 	pg_atomic_uint32 counters_size;	/* size of that encoding, in bytes */
+	pg_atomic_uint32 counters_applied;	/* 1 once the previous leader's counters are in force */
 	pg_atomic_uint64 pages_end;	/* end LSN of the last WAL record that lists the leader's cached
 								 * pages */
 	pg_atomic_uint32 pages_size;
@@ -82,6 +83,7 @@ extern void pgq_check_successor_prewarm_percent(PgqReportFinding found, const Qu
 #define PGQ_PREWARM_LOAD_PAGES		4
 #define PGQ_PREWARM_ONLY_IF_WRITTEN	8	/* log the page list only if WAL was written since the last
 										 * one */
+#define PGQ_PREWARM_APPLY_COUNTERS	16
 
 /* prewarm_worker.c */
 extern PGDLLEXPORT void pgq_prewarm_main(Datum arg);
@@ -105,7 +107,8 @@ extern void pgq_prewarm_redo(XLogReaderState *record);
 extern void pgq_vacuum_stats_wal_log(bool force);
 
 extern bool pgq_vacuum_stats_enabled(void);
-extern void pgq_vacuum_stats_redo(const char *data, uint32 length, bool is_full);
+extern void pgq_vacuum_stats_redo(char *data, uint32 length, bool is_full);
+extern void pgq_vacuum_stats_apply_saved(void);
 
 /* ---- os_cache_residency.c ---------------------------------------------------------- */
 

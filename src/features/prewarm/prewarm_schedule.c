@@ -140,6 +140,13 @@ counters_are_due(uint64 now, uint64 logged_at)
 	return now >= logged_at + Max(COUNTERS_INTERVAL_US, pause) && end != GetXLogInsertRecPtr();
 }
 
+/* Until this is true, a full record of our counters would replace better ones on the standbys. */
+static bool
+are_saved_counters_applied(void)
+{
+	return pg_atomic_read_u32(&pgq_prewarm->counters_applied) != 0;
+}
+
 static bool
 pages_are_due(uint64 now, uint64 logged_at)
 {
@@ -175,8 +182,8 @@ successor_has_page_list(const QuorumView *view)
 
 /*
  * On a leader that accepts writes, start a background worker to write the autovacuum counters or
- * the list of cached pages to the WAL, if either is due.  Called once a second in the quorum
- * worker.
+ * the list of cached pages to the WAL, if either is due.  The first worker applies the previous
+ * leader's counters.  Called once a second in the quorum worker.
  */
 void
 pgq_prewarm_launch_wal_logger_if_due(const QuorumView *view)
@@ -204,6 +211,8 @@ pgq_prewarm_launch_wal_logger_if_due(const QuorumView *view)
 	if ((tasks & PGQ_PREWARM_LOG_PAGES) != 0 && successor_has_page_list(view) &&
 		now < unconditional_at + idle_pages_interval_us())
 		tasks |= PGQ_PREWARM_ONLY_IF_WRITTEN;
+	if (!are_saved_counters_applied())
+		tasks |= PGQ_PREWARM_APPLY_COUNTERS;
 	job.arg = Int32GetDatum(tasks);
 	if (tasks == 0 || !pgq_bgworker_start(&job, &process))
 		return;
@@ -227,7 +236,8 @@ is_counters_record_small(void)
 void
 pgq_prewarm_wal_log_final_vacuum_stats(void)
 {
-	if (!RecoveryInProgress() && pgq_vacuum_stats_enabled() && is_counters_record_small())
+	if (!RecoveryInProgress() && pgq_vacuum_stats_enabled() && are_saved_counters_applied() &&
+		is_counters_record_small())
 		pgq_vacuum_stats_wal_log(true);
 }
 

@@ -26,8 +26,8 @@ has_important_wal_since(pg_atomic_uint64 *end)
 
 /*
  * Entry point of the prewarm background worker.  The argument is a mask of task flags from
- * prewarm.h: either load the saved page list or, on a primary, write the counters and the page list
- * to the WAL.
+ * prewarm.h: either load the saved page list or, on a primary, apply the saved counters and write
+ * the counters and the page list to the WAL.
  */
 void
 pgq_prewarm_main(Datum arg)
@@ -40,6 +40,9 @@ pgq_prewarm_main(Datum arg)
 		pgq_prewarm_load_pages();
 	else if (!RecoveryInProgress())
 	{
+		if ((tasks & PGQ_PREWARM_APPLY_COUNTERS) != 0)
+			pgq_vacuum_stats_apply_saved();
+
 		/*
 		 * Write the counters even on an idle server if the last record precedes the checkpoint's
 		 * redo LSN, since recovery from that checkpoint would miss it.

@@ -7,23 +7,23 @@
  * after each checkpoint and before a switchover, contains all tables and indexes that have
  * statistics.  The periodic records in between contain only those that have changed.
  *
- * A standby's startup process overwrites its counters with the leader's.  For scans it keeps the
+ * A standby's startup process only saves the records in a file: a fault in the handling of
+ * PostgreSQL's private hash table would stop all standbys at the same record.  After a promotion, a
+ * background worker overwrites the server's counters with the saved ones.  For scans it keeps the
  * larger value, because standbys count their own scans and an index used on any member is in use.
- * It accesses the shared hash table directly and takes no reference to an entry, since an error may
- * interrupt it at any point.
  *
- * A table may be dropped while its counters are in transit, so that the standby creates an entry
- * for a table that no longer exists.  That entry is removed when the next full record omits it.
+ * If a table is dropped between the last record and a crash of the leader, its entry remains unused.
  */
 #include "postgres.h"
 
-#include <sys/mman.h>
+#include <fcntl.h>
+#include <unistd.h>
 
 #include "access/xlog.h"
 #include "access/xlogdefs.h"
 #include "datatype/timestamp.h"
-#include "lib/qunique.h"
 #include "lib/stringinfo.h"
+#include "storage/fd.h"
 #include "utils/memutils.h"
 #include "utils/pgstat_internal.h"
 
@@ -39,12 +39,18 @@
 #define RELATIONS_MAX	700000
 
 /*
- * How much address space must be free before we replay a record with autovacuum counters.  This is
- * more than one DSM segment of the cumulative statistics needs.
+ * The last full record and the later ones, each after a SavedRecordHeader.  Base backups and
+ * pg_rewind skip this directory.  The file is not synced, so its end may be damaged.
  */
-#define ADDRESS_SPACE_PROBE_BYTES	(256 * 1024 * 1024)
+#define SAVED_RECORDS_FILE	PG_STAT_TMP_DIR "/pg_quorum_saved_counters"
 
-/* How a standby combines a value from the leader with its own.  MERGE_REPLACE overwrites it. */
+typedef struct SavedRecordHeader
+{
+	uint64		length;
+	uint64		hash;
+} SavedRecordHeader;
+
+/* How a new leader combines a saved value with its own.  MERGE_REPLACE overwrites it. */
 typedef enum MergeMode
 {
 	MERGE_REPLACE,
@@ -85,7 +91,7 @@ stats_field_ptr(PgStat_StatTabEntry *entry, int i)
 	return (int64 *) ((char *) entry + fields[i].offset);
 }
 
-/* Return true if this server writes and replays the counters. */
+/* Return true if this server writes, saves and applies the counters. */
 bool
 pgq_vacuum_stats_enabled(void)
 {
@@ -191,44 +197,33 @@ pgq_vacuum_stats_wal_log(bool force)
 
 /* ---- On a standby ---- */
 
-static PgStat_HashKey
-make_stats_key(uint32 database, uint32 object)
-{
-	PgStat_HashKey key;
-
-	memset(&key, 0, sizeof(key));	/* zero any padding; keys are compared bytewise */
-	key.kind = PGSTAT_KIND_RELATION;
-	key.dboid = database;
-	key.PGQ_STAT_OBJECT = object;
-	return key;
-}
-
 /*
- * Create a shared statistics entry and return it locked.  If memory is short, raises an ERROR or
- * returns NULL.
- *
- * Older minor versions leave an entry without a body when pgstat_init_entry() runs out of memory,
- * and any process that finds it crashes.  We therefore test the allocation first.
+ * Replay a counters record by saving it.  A full record replaces the earlier ones.  Called in the
+ * startup process.  A failure only delays autovacuum on the next leader, so it is logged once.
  */
-static PgStatShared_HashEntry *
-create_stats_entry(const PgStat_HashKey *key)
+void
+pgq_vacuum_stats_redo(char *data, uint32 length, bool is_full)
 {
-	dsa_pointer probe = dsa_allocate_extended(pgStatLocal.dsa, sizeof(PgStatShared_Relation),
-											  DSA_ALLOC_NO_OOM);
-	PgStatShared_HashEntry *entry;
-	bool		found;
+	static bool failed = false;
+	StringInfoData record = {.data = data, .len = (int) length};
+	SavedRecordHeader header = {length, pgq_vacuum_stats_hash(&record)};
+	int			fd = BasicOpenFile(SAVED_RECORDS_FILE,
+								   O_WRONLY | O_CREAT | (is_full ? O_TRUNC : O_APPEND));
+	bool		saved = fd >= 0 && write(fd, &header, sizeof(header)) == sizeof(header) &&
+		write(fd, data, length) == (ssize_t) length;
 
-	if (!DsaPointerIsValid(probe))
-		ereport(ERROR,
-				(errcode(ERRCODE_OUT_OF_MEMORY),
-				 errmsg("out of shared memory")));
-	dsa_free(pgStatLocal.dsa, probe);
-	entry = dshash_find_or_insert(pgStatLocal.shared_hash, key, &found);
-	if (found || pgstat_init_entry(PGSTAT_KIND_RELATION, entry) != NULL)
-		return entry;
-	dshash_delete_entry(pgStatLocal.shared_hash, entry);
-	return NULL;
+	if (!saved && !failed)
+		ereport(LOG,
+				(errcode_for_file_access(),
+				 errmsg("quorum: could not write file \"%s\": %m", SAVED_RECORDS_FILE),
+				 errdetail("Replication continues. If this server becomes the leader, autovacuum "
+						   "may be delayed.")));
+	failed = !saved;
+	if (fd >= 0)
+		close(fd);
 }
+
+/* ---- After a promotion ---- */
 
 /*
  * Merge one relation's counters into its shared statistics entry, creating the entry if necessary.
@@ -236,16 +231,10 @@ create_stats_entry(const PgStat_HashKey *key)
 static void
 merge_into_shared_stats(const PgqRelationCounters *counters)
 {
-	PgStat_HashKey key = make_stats_key(counters->database, counters->object);
-	PgStatShared_HashEntry *entry = dshash_find(pgStatLocal.shared_hash, &key, false);
-	PgStatShared_Relation *shared;
+	PgStat_EntryRef *entry = pgstat_get_entry_ref_locked(PGSTAT_KIND_RELATION, counters->database,
+														 counters->object, false);
+	PgStatShared_Relation *shared = (PgStatShared_Relation *) entry->shared_stats;
 
-	if (entry == NULL)
-		entry = create_stats_entry(&key);
-	if (entry == NULL)
-		return;
-	shared = dsa_get_address(pgStatLocal.dsa, entry->body);
-	LWLockAcquire(&shared->header.lock, LW_EXCLUSIVE);
 	for (int i = 0; i < (int) lengthof(fields); i++)
 	{
 		int64	   *value = stats_field_ptr(&shared->stats, i);
@@ -257,145 +246,45 @@ merge_into_shared_stats(const PgqRelationCounters *counters)
 			received > *value)
 			*value = received;
 	}
-	LWLockRelease(&shared->header.lock);
-	dshash_release_lock(pgStatLocal.shared_hash, entry);
+	pgstat_unlock_entry(entry);
+}
+
+/* Read the next saved record.  Returns false at the end of the file, or if it is damaged. */
+static bool
+read_saved_record(FILE *file, StringInfo record)
+{
+	SavedRecordHeader header;
+
+	if (fread(&header, sizeof(header), 1, file) != 1 || header.length >= MaxAllocSize)
+		return false;
+	resetStringInfo(record);
+	enlargeStringInfo(record, (int) header.length);
+	record->len = (int) fread(record->data, 1, header.length, file);
+	return pgq_vacuum_stats_hash(record) == header.hash;
 }
 
 /*
- * Delete a relation's statistics entry, but only if no process references it, so that it can be
- * freed completely.  Merely marking it as dropped would make recovery fail when it replays the DROP
- * of the table.
- */
-static void
-drop_unreferenced_entry(uint32 database, uint32 object)
-{
-	PgStat_HashKey key = make_stats_key(database, object);
-	PgStatShared_HashEntry *entry = dshash_find(pgStatLocal.shared_hash, &key, true);
-	dsa_pointer body;
-
-	if (entry == NULL)
-		return;
-	if (entry->dropped || pg_atomic_read_u32(&entry->refcount) != 1)
-	{
-		dshash_release_lock(pgStatLocal.shared_hash, entry);
-		return;
-	}
-	body = entry->body;
-	dshash_delete_entry(pgStatLocal.shared_hash, entry);
-	dsa_free(pgStatLocal.dsa, body);
-}
-
-typedef struct RelationKey
-{
-	uint32		database;
-	uint32		object;
-} RelationKey;
-
-/* Relations, sorted by database and OID. */
-typedef struct RelationKeyList
-{
-	Size		count;
-	Size		capacity;
-	RelationKey *list;
-} RelationKeyList;
-
-static int
-compare_keys(const void *a, const void *b)
-{
-	const RelationKey *one = a;
-	const RelationKey *other = b;
-
-	if (one->database != other->database)
-		return one->database < other->database ? -1 : 1;
-	return one->object < other->object ? -1 : one->object > other->object;
-}
-
-/*
- * Add the relations of a record to the list.  Raises an ERROR if the record is corrupt, before any
- * of it has been applied; the list is then unchanged.
- */
-static void
-add_relation_keys(const unsigned char *next, const unsigned char *end, RelationKeyList *keys)
-{
-	PgqRelationCounters counters = {0};
-	Size		count = keys->count;
-
-	while (next < end)
-	{
-		if (!pgq_vacuum_stats_decode_relation(&next, end, &counters))
-			ereport(ERROR,
-					(errcode(ERRCODE_DATA_CORRUPTED),
-					 errmsg("could not decode the vacuum statistics that the leader sent in a "
-							"WAL record")));
-		if (count == keys->capacity)
-		{
-			Size		capacity = Max(1024, 2 * keys->capacity);
-
-			keys->list = keys->list != NULL ? repalloc(keys->list, capacity * sizeof(RelationKey)) :
-				MemoryContextAlloc(TopMemoryContext, capacity * sizeof(RelationKey));
-			keys->capacity = capacity;
-		}
-		keys->list[count++] = (RelationKey) {counters.database, counters.object};
-	}
-	qsort(keys->list, count, sizeof(RelationKey), compare_keys);
-	keys->count = qunique(keys->list, count, sizeof(RelationKey), compare_keys);
-}
-
-/* Drop the statistics of relations that are in the first list but not in the second. */
-static void
-drop_unlisted_entries(const RelationKeyList *before, const RelationKeyList *now)
-{
-	for (Size i = 0; i < before->count; i++)
-	{
-		if (bsearch(&before->list[i], now->list, now->count, sizeof(RelationKey),
-					compare_keys) == NULL)
-			drop_unreferenced_entry(before->list[i].database, before->list[i].object);
-	}
-}
-
-/*
- * Raise an ERROR unless there is enough address space to map a statistics segment.
- *
- * After a failed mapping, dsm_attach() regards the segment as already attached, so the process can
- * never use it.  Recovery needs the same segment to replay a DROP TABLE and would then fail.
- */
-static void
-require_address_space(void)
-{
-	void	   *mapping = mmap(NULL, ADDRESS_SPACE_PROBE_BYTES, PROT_NONE,
-							   MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-
-	if (mapping == MAP_FAILED)
-		ereport(ERROR,
-				(errcode(ERRCODE_OUT_OF_MEMORY),
-				 errmsg("out of memory")));
-	(void) munmap(mapping, ADDRESS_SPACE_PROBE_BYTES);
-}
-
-/*
- * Replay a counters record: update the shared statistics and, if the record is full, drop the
- * entries of relations that are no longer listed.  Called in the startup process.  Raises an ERROR,
- * which the caller must catch, if the record is corrupt or memory is short.
+ * Apply the records that this server has saved as a standby.  Called in a background worker.  The
+ * file is removed first, so that a crash is not repeated and outdated counters never return.
  */
 void
-pgq_vacuum_stats_redo(const char *data, uint32 length, bool is_full)
+pgq_vacuum_stats_apply_saved(void)
 {
-	static RelationKeyList keys[2];	/* used alternately */
-	static int	current = 0;	/* lists the relations named in or since the last full record */
-	const unsigned char *next = (const unsigned char *) data;
-	const unsigned char *end = next + length;
-	PgqRelationCounters counters = {0};
+	FILE	   *file = AllocateFile(SAVED_RECORDS_FILE, PG_BINARY_R);
+	StringInfoData record;
 
-	require_address_space();
-	if (is_full)
+	(void) unlink(SAVED_RECORDS_FILE);
+	initStringInfo(&record);
+	while (file != NULL && pgq_vacuum_stats_enabled() && read_saved_record(file, &record))
 	{
-		keys[!current].count = 0;
-		add_relation_keys(next, end, &keys[!current]);
-		current = !current;
-		drop_unlisted_entries(&keys[!current], &keys[current]);
+		const unsigned char *next = (const unsigned char *) record.data;
+		const unsigned char *end = next + record.len;
+		PgqRelationCounters counters = {0};
+
+		while (next < end && pgq_vacuum_stats_decode_relation(&next, end, &counters))
+			merge_into_shared_stats(&counters);
 	}
-	else
-		add_relation_keys(next, end, &keys[current]);
-	while (next < end && pgq_vacuum_stats_decode_relation(&next, end, &counters))
-		merge_into_shared_stats(&counters);
+	if (file != NULL)
+		FreeFile(file);
+	pg_atomic_write_u32(&pgq_prewarm->counters_applied, 1);
 }
