@@ -131,7 +131,7 @@ pgq_proxy_repair_role_on_auth_failure(const Port *port)
 {
 	if (strcmp(port->user_name, PGQ_PROXY_ROLE) == 0 && pgq_is_member() &&
 		is_login_from_member(port))
-		pgq_proxy_launch_role_repair_if_needed(pgq_proxy_find_database(port->database_name));
+		pgq_proxy_launch_role_repair_if_needed();
 }
 
 /*
@@ -170,7 +170,7 @@ find_members_database(void)
  * server is a leader that accepts clients.
  */
 void
-pgq_proxy_launch_role_repair_if_needed(Oid database)
+pgq_proxy_launch_role_repair_if_needed(void)
 {
 	static BackgroundWorkerHandle *process = NULL;
 	PgqBgworkerSpec job = {"pg_quorum role", "pgq_proxy_role_main", BgWorkerStart_RecoveryFinished, true, 0};
