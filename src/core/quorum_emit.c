@@ -24,7 +24,11 @@ quorum_emit_message(QuorumNode *node, QuorumUpdate *update, QuorumMessageType ty
 	message->role = node->role;
 	message->set_id = quorum_removal_term(node) != 0 ? node->removed_by : node->hard.members.id;
 	message->minor = QUORUM_FORMAT_MINOR;
-	quorum_outage_fill_message(node, message);
+
+	/* The codec omits these fields if the type lacks them. */
+	message->outage = message->type == QUORUM_MSG_HEARTBEAT ? node->last_outage : node->outage;
+	if (node->outage.term == node->hard.term && node->outage.length_us < node->now.boot)
+		message->served_at = node->now.boot - node->outage.length_us;
 
 	/* A position that was not read since boot is no position (R5). */
 	if (node->facts_known && node->facts.phase != QUORUM_PHASE_STARTING)

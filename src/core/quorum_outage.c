@@ -15,9 +15,11 @@ begin_outage(QuorumNode *node, QuorumTime length_us)
 {
 	int			leader = quorum_members_find(&node->hard.members, node->leader);
 
-	node->outage = (QuorumOutage) {.term = node->hard.term, .length_us = length_us > 0 ? length_us : 0};
+	node->outage = (QuorumOutage) {.term = node->hard.term,
+								   .length_us = length_us > 0 ? length_us : 0};
 	if (leader >= 0)
-		quorum_text_copy(node->outage.leader, node->hard.members.members[leader].name, QUORUM_NAME_SIZE);
+		quorum_text_copy(node->outage.leader, node->hard.members.members[leader].name,
+						 QUORUM_NAME_SIZE);
 }
 
 /*
@@ -27,7 +29,8 @@ begin_outage(QuorumNode *node, QuorumTime length_us)
 void
 quorum_outage_advance(QuorumNode *node, QuorumTime elapsed_us)
 {
-	bool		drains = node->transfer.target != QUORUM_NO_NODE && node->transfer.catch_up_until == 0;
+	bool		drains = node->transfer.target != QUORUM_NO_NODE &&
+		node->transfer.catch_up_until == 0;
 	QuorumTime	overdue_us;
 
 	if (elapsed_us < QUORUM_NEVER - node->outage.length_us)
@@ -50,15 +53,6 @@ quorum_outage_end(QuorumNode *node)
 		node->last_outage.ended_at = node->now.wall;
 	}
 	begin_outage(node, 0);
-}
-
-/* Fill in the fields of an outgoing message.  The codec omits those that its type lacks. */
-void
-quorum_outage_fill_message(const QuorumNode *node, QuorumMessage *message)
-{
-	message->outage = message->type == QUORUM_MSG_HEARTBEAT ? node->last_outage : node->outage;
-	if (node->outage.term == node->hard.term && node->outage.length_us < node->now.boot)
-		message->served_at = node->now.boot - node->outage.length_us;
 }
 
 /*

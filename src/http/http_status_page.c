@@ -108,8 +108,8 @@ fails_over_automatically(const QuorumView *view)
 }
 
 /*
- * Append a paragraph on what the cluster can do and tolerate.  A server that has just died counts as
- * reachable for one more lease, so the count is omitted while a member receives no WAL.
+ * Append a paragraph on what the cluster can do and tolerate.  A server that has just died counts
+ * as reachable for one more lease, so the count is omitted while a member receives no WAL.
  */
 static void
 add_summary(const QuorumView *view, const PgqHealthReport *report, HttpBuffer *body)
@@ -463,8 +463,8 @@ add_findings_section(const HttpSnapshot *snapshot, const PgqHealthReport *report
 }
 
 static void
-add_sections(const HttpSnapshot *snapshot, const HttpLiveStatus *live, const PgqHealthReport *report,
-			 HttpBuffer *body)
+add_sections(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+			 const PgqHealthReport *report, HttpBuffer *body)
 {
 	add_health_banner(snapshot, report, body);
 	if (snapshot->server.present)

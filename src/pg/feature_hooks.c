@@ -281,3 +281,13 @@ pgq_features_classify_health(QuorumView *view, PgqHealthReport *report)
 {
 	return pgq_monitor_classify_health(view, report);
 }
+
+/*
+ * Called with the message of each finding of quorum.check() that is made in C, and its printf
+ * format.  The format is empty if the finding only repeats the health report.
+ */
+void
+pgq_features_on_finding(const char *message, const char *format)
+{
+	pgq_check_worker_remember_format(message, format);
+}

@@ -33,6 +33,7 @@ extern void pgq_features_prepare_switchover(const char *successor, uint64 deadli
 extern void pgq_features_ensure_http_server(void);
 
 extern bool pgq_features_classify_health(QuorumView *view, PgqHealthReport *report);
+extern void pgq_features_on_finding(const char *message, const char *format);
 
 extern void pgq_features_validate_broadcast(const char *payload);
 

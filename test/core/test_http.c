@@ -488,7 +488,11 @@ test_verdict(void)
 	test_claim(PAGE_HAS("<strong>b is unreachable, and is out of sync</strong>"), "a lost server that is out of sync has not caught up");
 	live.serves = false;
 	test_claim(PAGE_HAS("class=\"down\"", "Down: a is the leader, but rejects clients"), "without a lease nobody serves");
+}
 
+static void
+test_verdict_of_follower(void)
+{
 	fill(2, "a");
 	snapshot.view.leader_serves = false;
 	test_claim(PAGE_HAS("class=\"down\"", "Down: a is the leader, but rejects clients", "waits"),
@@ -665,6 +669,7 @@ main(void)
 	test_witness_without_vote();
 	test_lease_reason();
 	test_verdict();
+	test_verdict_of_follower();
 	test_problem_kinds();
 	test_findings();
 	test_failovers();

@@ -123,7 +123,9 @@ on_leader(
 	q{ALTER ROLE wire SET quorum.connect_to = 'leader'},
 	'CREATE ROLE far LOGIN',
 	q{ALTER ROLE far SET quorum.connect_to = 'leader'},
-	'GRANT ALL ON t TO app, quiet, far');
+	'GRANT ALL ON t TO app, quiet, far',
+	'CREATE DATABASE silent',
+	'ALTER DATABASE silent SET log_min_messages = panic');
 
 # ---- routing with quorum.connect_to --------------------------------------------------------------
 
@@ -148,8 +150,9 @@ sub failed_logins
 	my ($more) = @_;
 	local @password{qw(app quiet chief)} = ('wrong') x 3;
 	my %outcomes =
-	  map { (inquiries_for($_, $more) >= 4 ? 'asked ' : '') . client($near, $_, $where, $more) =~ s/.*FATAL:  |"$_"//gr => 1 }
-	  qw(app quiet chief unknown);
+	  map {
+		(inquiries_for($_, $more) >= 4 ? 'asked ' : '') . client($near, $_, $where, $more) =~ s/.*FATAL:  |"$_"//gr => 1
+	  } qw(app quiet chief unknown);
 	return join '', sort keys %outcomes;
 }
 
@@ -173,9 +176,10 @@ wait_until(
 		return ask($leader,
 			q{SELECT count(*) FROM pg_locks WHERE relation = 'pg_authid'::regclass AND mode = 'RowExclusiveLock'});
 	});
-is(client($leader, 'app', $where), "f|$port{$leader}[0]\n", 'a client of the leader stays');
+is(client($leader, 'app', $where, 'dbname=silent'), "f|$port{$leader}[0]\n", 'a client of the leader stays');
 wait_until('... and tells the members that one name may be all it knows',
 	sub { return ask($near, "SELECT count(*) FROM pg_roles WHERE rolname = '$role'") });
+like(log_of($leader), qr/role "$role" is ready/, "the role is not created in the client's database");
 $keeps_roles->kill_kill(grace => 1);
 is(client($_, 'app', $where), "f|$port{$leader}[0]\n", "by n$_ to the leader") for $near, $far;
 is(client($near, 'app', 'INSERT INTO t VALUES (1) RETURNING i'), "1\n", '... which takes writes');
@@ -394,7 +398,8 @@ is(client($near, $_, $where, "dbname=tenant $to_leader"),
   for qw(fresh plain legacy);
 {
 	local @password{qw(app plain legacy)} = qw(neu wrong wrong);
-	is(client($near, 'app', $where, $to_leader), "f|$port{$leader}[0]\n", 'a new password works while replay is paused');
+	is(client($near, 'app', $where, $to_leader), "f|$port{$leader}[0]\n",
+		'a new password works while replay is paused');
 	is(client($near, 'app', $where, "host=127.0.0.1,127.0.0.1 port=$port{$near}[0],$port{$leader}[0]"),
 		"f|$port{$leader}[0]\n", '... or sends libpq to its next host, if only the role requests the leader');
 	like(

@@ -52,9 +52,9 @@ like($sandbox->sql('SELECT 1', 'password=wrong'), qr/password authentication fai
 is(($sandbox->run(qw(pg_quorum drill --fault=lost-host), $_))[0], 4, "lost-host rejects $_")
   for '--max-gap=1s', '--host=127.0.0.3';
 like(
-	join('|', $sandbox->run(qw(pg_quorum drill --fault=lost-host))),
-	qr/^0\|at \S+ m?s, lost-host of alpha: \w+ took over/,
-	'the command can request a fault');
+	join('|', $sandbox->run(qw(psql -h 127.0.0.2 -Xc), '\! pg_quorum drill --fault=lost-host && echo succeeded')),
+	qr/^0\|at \S+ m?s, lost-host of alpha: \w+ took over.*^succeeded$/ms,
+	'the command can request a fault, here while psql is connected without DATABASE_URL');
 wait_for_health('a killed member starts again');
 is($sandbox->sql('CREATE TABLE t (); SHOW work_mem; SHOW server_encoding', $url),
 	"7MB\nUTF8", 'DATABASE_URL leads to the new leader, which has the settings');
@@ -95,6 +95,10 @@ $server->finish;
 kill 'KILL', $sandbox->{pid};
 is_eventually(sub { $sandbox->remains }, '', 'nothing remains after SIGKILL');
 $sandbox->finish;
+like(
+	$sandbox->{err},
+	qr/no connection falls silent, because none uses DATABASE_URL/,
+	'lost-host has told that it could not affect psql');
 
 # ---- --drill ----------------------------------------------------------------------------------
 

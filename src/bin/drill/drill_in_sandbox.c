@@ -25,7 +25,8 @@ drill_in_sandbox_open(bool listens)
 	snprintf(address.sun_path, sizeof(address.sun_path), "%s/drill", getenv(SANDBOX_VARIABLE));
 	if (!listens)
 		return connect(fd, (struct sockaddr *) &address, sizeof(address)) == 0 ? fd : -1;
-	return bind(fd, (struct sockaddr *) &address, sizeof(address)) == 0 && listen(fd, SOMAXCONN) == 0 ? fd : -1;
+	return bind(fd, (struct sockaddr *) &address, sizeof(address)) == 0 &&
+		listen(fd, SOMAXCONN) == 0 ? fd : -1;
 }
 
 /* Request one fault, and print its result.  Returns false if interrupted, or after an error. */

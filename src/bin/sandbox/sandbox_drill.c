@@ -151,7 +151,8 @@ cause_fault(volatile SandboxProgress *progress, const Survey *before, DrillFault
 	/* The leader does not list a connection that is still logging in. */
 	counted = query_value(conn, connections_sql, 0, NULL, DRILL_QUERY_TIMEOUT_MS);
 	connections = Max(counted != NULL ? atoi(counted) : 0, cuts ? progress->cut_count : 0);
-	if (fault == DRILL_LOST_HOST && list->request >= 0 && connections > 0 && progress->cut_count == 0)
+	if (fault == DRILL_LOST_HOST && list->request >= 0 && connections > 0 &&
+		progress->cut_count == 0)
 		pg_log_warning("no connection falls silent, because none uses DATABASE_URL");
 	fault_at = drill_now_us();
 	if (!drill_send_fault(conn, server_fault(fault)))
@@ -167,7 +168,8 @@ cause_fault(volatile SandboxProgress *progress, const Survey *before, DrillFault
 	list->count++;
 	list->connections += connections;
 	appendPQExpBuffer(list->text, LIST_INDENT "at %s, %s of %s",
-					  drill_format_duration(fault_at - list->started_at), drill_fault_names[fault], before->leader->name);
+					  drill_format_duration(fault_at - list->started_at), drill_fault_names[fault],
+					  before->leader->name);
 	if (after != NULL)
 	{
 		const char *pause = query_value(after->leader->endpoint->conn, pause_sql, 1,
@@ -284,7 +286,8 @@ repeat_faults(const Sandbox *sandbox)
 	while (healthy && !drill_is_over(progress))
 	{
 		let_command_work(progress);
-		healthy = run_round(progress, faults->list[(list.count + list.skipped) % faults->count], &list);
+		healthy = run_round(progress, faults->list[(list.count + list.skipped) % faults->count],
+							&list);
 	}
 	progress->cut_request = SANDBOX_CUT_NONE;
 	if (list.count > 0)

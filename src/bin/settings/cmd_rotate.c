@@ -145,7 +145,8 @@ list_members_missing_step(const Survey *survey, int step, uint64 *end)
 		const Member *member = &survey->members[i];
 		int			taken = strcmp(member->kind, "witness") == 0 ? step : steps[i];
 
-		if ((step == 0 ? taken > 0 : taken < step) && !delayed_standby_received_step(survey, member, end))
+		if ((step == 0 ? taken > 0 : taken < step) &&
+			!delayed_standby_received_step(survey, member, end))
 			appendPQExpBuffer(names, "%s%s", names->len > 0 ? ", " : "", member->name);
 	}
 	return names->len > 0 ? names->data : NULL;
@@ -243,7 +244,8 @@ has_all_connections(const Survey *survey)
 static bool
 wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step, int seconds)
 {
-	int64		deadline = monotonic_ms() + (seconds + 3 * link_allowance_seconds()) * INT64CONST(1000);
+	int64		deadline = monotonic_ms() +
+		(seconds + 3 * link_allowance_seconds()) * INT64CONST(1000);
 	uint64		end = 0;
 	bool		waits_for_join;
 	char	   *missing;

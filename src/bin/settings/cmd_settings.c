@@ -342,7 +342,8 @@ warn_about_witness_settings(const Survey *survey, const Change *change)
 
 /* Like leader_execute_change(), but return only whether the statement has succeeded. */
 static bool
-execute_change(PGconn *leader, const char *sql, int count, const char *const *values, int timeout_ms)
+execute_change(PGconn *leader, const char *sql, int count, const char *const *values,
+			   int timeout_ms)
 {
 	return result_check_and_clear(leader_execute_change(leader, sql, count, values, timeout_ms));
 }

@@ -269,7 +269,8 @@ member_settings_poll_until_converged(const Survey *survey, const MemberValuesQue
 
 		/* The survey is conclusive for the leader and for a standby that streams. */
 		states->delayed[i] = !member->accepts_writes &&
-			(!member->streaming || member_is_delayed(member)) && member_query_is_delayed(survey, member);
+			(!member->streaming || member_is_delayed(member)) &&
+				member_query_is_delayed(survey, member);
 		conns[i] = member->endpoint != NULL && !states->delayed[i] ? member->endpoint->conn : NULL;
 	}
 	for (;;)

@@ -40,7 +40,6 @@
 #include "base/database_list_file.h"
 #include "base/shmem.h"
 #include "broadcast/broadcast.h"
-#include "check/check.h"
 #include "core/quorum_members.h"
 #include "http_monitor.h"
 
@@ -55,6 +54,7 @@
 
 /* The message and the format of each finding that was made in C, in turn. */
 static List *formats;
+static bool remembers_formats = false;
 
 /*
  * Return a hash of the cluster's state, as far as findings depend on it.  Findings are outdated if
@@ -115,11 +115,15 @@ pgq_check_worker_launch_if_due(bool outdated)
 	(void) pgq_bgworker_start(&job, &checkup);
 }
 
-static void
-remember_format(const char *message, const char *format)
+/* In the check worker, remember the format of a finding's message.  Elsewhere, do nothing. */
+void
+pgq_check_worker_remember_format(const char *message, const char *format)
 {
-	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
+	MemoryContext caller;
 
+	if (!remembers_formats)
+		return;
+	caller = MemoryContextSwitchTo(TopMemoryContext);
 	formats = lappend(lappend(formats, pstrdup(message)), pstrdup(format));
 	MemoryContextSwitchTo(caller);
 }
@@ -244,7 +248,7 @@ run_quorum_check(PgqCheckResults *result)
 
 	pgq_shmem_copy_view(&view);
 	result->state_hash = pgq_check_worker_hash_state(&view);
-	pgq_check_finding_hook = remember_format;
+	remembers_formats = true;
 	GetUserIdAndSecContext(&user, &context);
 	SetUserIdAndSecContext(ROLE_PG_MONITOR, context | SECURITY_LOCAL_USERID_CHANGE |
 						   SECURITY_RESTRICTED_OPERATION);

@@ -37,6 +37,8 @@ extern uint32 pgq_check_worker_hash_state(const QuorumView *view);
 
 extern void pgq_check_worker_launch_if_due(bool outdated);
 
+extern void pgq_check_worker_remember_format(const char *message, const char *format);
+
 pg_noreturn extern PGDLLEXPORT void pgq_check_worker_main(Datum arg);
 
 /* ---- monitor_worker.c ------------------------------------------------------ */

@@ -12,7 +12,7 @@
  * background worker overwrites the server's counters with the saved ones.  For scans it keeps the
  * larger value, because standbys count their own scans and an index used on any member is in use.
  *
- * If a table is dropped between the last record and a crash of the leader, its entry remains unused.
+ * If a table is dropped between the last record and a crash of the leader, its entry stays unused.
  */
 #include "postgres.h"
 

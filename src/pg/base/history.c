@@ -134,11 +134,14 @@ replay_outage(const PgqHistoryEntry *entry, void *arg)
 	else if (strcmp(entry->event, "leader_found") == 0 || strcmp(entry->event, "gate_open") == 0)
 	{
 		*outage = (QuorumOutage) {.term = entry->term, .length_us = QUORUM_NEVER};
-		strlcpy(outage->leader, entry->node[0] != '\0' ? entry->node : pgq_node_name, QUORUM_NAME_SIZE);
+		strlcpy(outage->leader, entry->node[0] != '\0' ? entry->node : pgq_node_name,
+				QUORUM_NAME_SIZE);
 	}
 	else if ((strcmp(entry->event, "leader_lost") == 0 || strcmp(entry->event, "gate_closed") == 0) &&
-			 entry->phase_ms >= 0 && entry->phase_ms < OUTAGE_MAX_MS && entry->at <= GetCurrentTimestamp())
-		outage->length_us = GetCurrentTimestamp() - entry->at + (QuorumTime) (entry->phase_ms * 1000);
+			 entry->phase_ms >= 0 && entry->phase_ms < OUTAGE_MAX_MS &&
+			 entry->at <= GetCurrentTimestamp())
+		outage->length_us = GetCurrentTimestamp() - entry->at +
+			(QuorumTime) (entry->phase_ms * 1000);
 }
 
 void

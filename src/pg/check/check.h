@@ -16,14 +16,6 @@
 typedef void (*PgqReportFinding) (const char *severity, const char *detail, const char *hint,
 								  const char *format,...) pg_attribute_printf(4, 5);
 
-/*
- * If set, receives the message of each finding that is made in C, and its printf format.  The format
- * is empty if the finding only repeats the health report.
- */
-typedef void (*PgqFindingHook) (const char *message, const char *format);
-
-extern PgqFindingHook pgq_check_finding_hook;
-
 /* ---- check_archive_and_unused_slots.c --------------------------------------------------- */
 
 extern void pgq_check_archive(PgqReportFinding report);

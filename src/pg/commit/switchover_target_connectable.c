@@ -67,49 +67,6 @@ pgq_switchover_is_checked(void)
 }
 
 /*
- * Return the named voter, or the best member that could take over if name is empty.  Members whose
- * index is a bit of "excluded" do not count.  Returns NULL if there is none.
- */
-static const QuorumMemberView *
-find_best_target(const QuorumView *view, const char *name, uint32 excluded)
-{
-	const QuorumMemberView *best = NULL;
-
-	for (int i = 0; i < view->member_count; i++)
-	{
-		const QuorumMemberView *member = &view->members[i];
-
-		if (member->is_self || member->member.kind != QUORUM_VOTER || (excluded >> i & 1) != 0 ||
-			(name[0] != '\0' ? strcmp(name, member->member.name) != 0 : !member->can_take_over))
-			continue;
-		if (best == NULL || quorum_member_is_better_successor(member, best))
-			best = member;
-	}
-	return best;
-}
-
-/*
- * Test the candidates of find_best_target() from the best down, and return the first one that this
- * server could follow, or NULL.  *refused and "reason" describe the last failure, if any.
- */
-static const QuorumMemberView *
-find_connectable_target(const QuorumView *view, const char *name, const QuorumMemberView **refused,
-						char *reason)
-{
-	const QuorumMemberView *best;
-	uint32		excluded = 0;
-
-	while ((best = find_best_target(view, name, excluded)) != NULL &&
-		   pgq_connection_probe_cannot_follow(&best->member, reason))
-	{
-		excluded |= 1 << (best - view->members);
-		*refused = best;
-		pgq_maintenance_probe_soon();	/* the next election must know too (rule E20) */
-	}
-	return best;
-}
-
-/*
  * Wait for a few heartbeats, and return true if the member does not answer them.  A member that has
  * just died refuses connections, but still counts as reachable for one lease duration.
  */
@@ -132,15 +89,15 @@ confirm_member_down(QuorumNodeId id)
 }
 
 /*
- * Store in "name" the member that find_connectable_target() returns, or raise an error if all
- * candidates fail the test.  Does nothing if there is no candidate.
+ * Store in "name" the member that pgq_successor_find_connectable() returns, or raise an error if
+ * all candidates fail the test.  Does nothing if there is no candidate.
  */
 static void
 choose_connectable_target(const QuorumView *view, char *name)
 {
 	const QuorumMemberView *refused = NULL;
 	char		reason[QUORUM_REASON_SIZE];
-	const QuorumMemberView *best = find_connectable_target(view, name, &refused, reason);
+	const QuorumMemberView *best = pgq_successor_find_connectable(view, name, &refused, reason);
 
 	if (best != NULL)
 		strlcpy(name, best->member.name, QUORUM_NAME_SIZE);
@@ -304,7 +261,7 @@ pgq_switchover_review_target(const QuorumView *view, char *name)
 	const QuorumMemberView *chosen = quorum_view_find_name(view, name);
 
 	if (chosen != NULL && chosen->can_take_over &&
-		chosen->lacks <= find_best_target(view, "", 0)->lacks)
+		chosen->lacks <= pgq_successor_find_best(view, "", 0)->lacks)
 		return;
 	name[0] = '\0';
 	pgq_switchover_choose_target(view, name);
@@ -344,22 +301,6 @@ pgq_switchover_start_or_poll_target_probe(void)
 	}
 	return pg_atomic_read_u64(&pgq_shared->probed_successor) != 0 || !launched ||
 		pgq_now_mono() - requested_at >= PROBE_TIMEOUT_US;
-}
-
-/* Perform that probe, and publish its result.  Runs in the maintenance worker. */
-void
-pgq_switchover_probe_targets(void)
-{
-	static QuorumView view;
-	const QuorumMemberView *best = NULL;
-	const QuorumMemberView *refused;
-	char		reason[QUORUM_REASON_SIZE];
-
-	if (pgq_shmem_copy_view(&view))
-		best = find_connectable_target(&view, "", &refused, reason);
-	pg_atomic_write_u64(&pgq_shared->probed_successor,
-						(best != NULL ? best->member.id : QUORUM_NO_NODE) + UINT64CONST(1));
-	pgq_shmem_wake_worker();
 }
 
 /*

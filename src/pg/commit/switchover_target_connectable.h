@@ -26,8 +26,6 @@ extern bool pgq_switchover_wait_for_slots(const char *name, uint64 until);
 
 extern bool pgq_switchover_start_or_poll_target_probe(void);
 
-extern void pgq_switchover_probe_targets(void);
-
 extern QuorumNodeId pgq_switchover_best_probed_target(void);
 
 #endif							/* PGQ_SWITCHOVER_TARGET_CONNECTABLE_H */

@@ -71,4 +71,16 @@ extern bool pgq_connection_probe_has_failed(const PgqProbeResult *result);
 
 extern bool pgq_connection_probe_request_all_and_wait(PgqProbeResult *result, int timeout_ms);
 
+/* ---- successor_probe.c ---- */
+
+extern const QuorumMemberView *pgq_successor_find_best(const QuorumView *view, const char *name,
+													   uint32 excluded);
+
+extern const QuorumMemberView *pgq_successor_find_connectable(const QuorumView *view,
+															  const char *name,
+															  const QuorumMemberView **refused,
+															  char *reason);
+
+extern void pgq_successor_probe_and_publish(void);
+
 #endif							/* PGQ_BLOCKING_TASKS_AND_PROBES_H */

@@ -23,7 +23,6 @@
 #include "base/files.h"
 #include "base/server_log_trim.h"
 #include "base/shmem.h"
-#include "commit/switchover_target_connectable.h"
 #include "health/health.h"
 #include "blocking_tasks_and_probes.h"
 #include "rejoin/rejoin.h"
@@ -360,7 +359,7 @@ pgq_maintenance_main(Datum arg)
 	if (DatumGetInt32(arg) & PGQ_TASK_REQUEST_PROBES)
 		pgq_connection_probe_request_from_others();
 	if (DatumGetInt32(arg) & PGQ_TASK_PROBE_BEST)
-		pgq_switchover_probe_targets();
+		pgq_successor_probe_and_publish();
 	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_ALL)
 		pgq_connection_probe_members_and_publish(PGQ_PROBE_SCOPE_ALL);
 	else if (DatumGetInt32(arg) & PGQ_TASK_PROBE_ROTATING)

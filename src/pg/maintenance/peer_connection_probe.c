@@ -8,7 +8,7 @@
  * in the maintenance worker, which blocking_tasks_worker.c schedules and backends can request.  The
  * result is stored in pgq_shared->probe_result under pgq_shared->lock.
  *
- * All connections of a probe are made at once, so it takes one login's time in a cluster of any size.
+ * All connections of a probe are made at once, so it takes one login's time with any cluster size.
  * A periodic probe connects to only two members, so that the load on an idle server does not grow
  * either.  These probes rotate through the member list.
  */
@@ -102,7 +102,8 @@ pgq_connection_probe_members_and_publish(PgqProbeScope scope)
 	{
 		const QuorumMember *member = &candidates[(first + i) % count]->member;
 
-		if (scope == PGQ_PROBE_SCOPE_ALL || i < PROBED_MEMBERS_MAX || failed_in_last_probe(&last, member->id))
+		if (scope == PGQ_PROBE_SCOPE_ALL || i < PROBED_MEMBERS_MAX ||
+			failed_in_last_probe(&last, member->id))
 			chosen[chosen_count++] = member;
 	}
 	probe_members(chosen, chosen_count, &result);
@@ -229,7 +230,8 @@ is_leader_candidate(const QuorumMemberView *member)
 static void
 prepare_following(const QuorumMember *member, PgqRemoteRequest *tests)
 {
-	char	   *conninfo = pgq_conninfo_for_wal_fetch(member, PGQ_PROGRAM_NAME, &tests[TEST_STREAM].error);
+	char	   *conninfo = pgq_conninfo_for_wal_fetch(member, PGQ_PROGRAM_NAME,
+													  &tests[TEST_STREAM].error);
 
 	if (conninfo == NULL)
 		return;
@@ -358,7 +360,8 @@ probe_members(const QuorumMember **members, int count, PgqProbeResult *result)
 		{
 			prepare_following(members[i], &tests[i * TEST_KIND_COUNT]);
 			if (!pgq_shared->is_delayed)
-				pgq_rejoin_peer_prepare_trial(members[i], &tests[i * TEST_KIND_COUNT + TEST_REWIND]);
+				pgq_rejoin_peer_prepare_trial(members[i],
+											  &tests[i * TEST_KIND_COUNT + TEST_REWIND]);
 		}
 		pgq_remote_run_requests(tests, count * TEST_KIND_COUNT, PGQ_STREAM_CONNECT_MS);
 		for (int i = 0; i < count; i++)
@@ -369,10 +372,12 @@ probe_members(const QuorumMember **members, int count, PgqProbeResult *result)
 
 			if (outcome == TEST_FAILED && (is_final || attempt >= ATTEMPTS_MAX))
 				result->count++;
-			else if (outcome == TEST_FAILED || (outcome == TEST_CROWDED && attempt < crowded_attempts))
+			else if (outcome == TEST_FAILED ||
+					 (outcome == TEST_CROWDED && attempt < crowded_attempts))
 			{
 				members[remaining++] = members[i];
-				delay_ms = Max(delay_ms, outcome == TEST_FAILED ? RETRY_DELAY_MS : CROWDED_DELAY_MS);
+				delay_ms = Max(delay_ms,
+							   outcome == TEST_FAILED ? RETRY_DELAY_MS : CROWDED_DELAY_MS);
 			}
 		}
 		count = remaining;

@@ -383,7 +383,8 @@ static PgqRejoinPhase
 examine(PgqJournal *journal, const QuorumHardState *hard)
 {
 	PgqLinks	tablespaces = {0};
-	PgqSourceInfo leader = {.history = &source_history, .tablespaces = &tablespaces, .tries_rewind = true};
+	PgqSourceInfo leader = {.history = &source_history, .tablespaces = &tablespaces,
+							.tries_rewind = true};
 	char		why[QUORUM_REASON_SIZE];
 	PgqRejoinPhase phase = PGQ_REJOIN_FAILED;
 	PgqSourceStatus trial = PGQ_SOURCE_READY;
