@@ -58,7 +58,11 @@ fuzz_seed(int number, uint8_t *bytes)
 		return strlcpy((char *) bytes, texts[number], FUZZ_INPUT_MAX);
 
 	/* The last seed is UTF-16. */
-	for (const char *c = texts[0]; number == lengthof(texts) && *c != '\0'; c++)
+	if (number > (int) lengthof(texts))
+		return 0;
+	bytes[size++] = 0xff;
+	bytes[size++] = 0xfe;
+	for (const char *c = texts[0]; *c != '\0'; c++)
 	{
 		bytes[size++] = *c;
 		bytes[size++] = 0;

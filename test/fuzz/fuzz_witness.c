@@ -12,13 +12,13 @@ static bool configured;
 
 /* src/bin/base/file_io.c, and what it calls */
 extern char *file_read_normalized(const char *path);
-extern char *normalize_text_input(const char *bytes, size_t length);
+extern char *normalize_text_input(const char *bytes, size_t length, const char *name);
 
 char *
 file_read_normalized(const char *path)
 {
 	fuzz_require(strcmp(path, WITNESS_CONF) == 0);
-	return normalize_text_input(conf, strlen(conf));
+	return normalize_text_input(conf, strlen(conf), path);
 }
 
 static void

@@ -121,8 +121,7 @@ file_read_if_possible(const char *path)
 
 /*
  * Read a file that a user may have saved with an editor, and return it as converted by
- * normalize_text_input().  Returns NULL, with errno set, on any failure.  A null byte that would
- * hide the rest of the file is also logged.
+ * normalize_text_input().  Returns NULL, with errno set, on any failure.
  */
 char *
 file_read_normalized(const char *path)
@@ -132,13 +131,7 @@ file_read_normalized(const char *path)
 
 	if (!read_whole_file(path, &text))
 		return NULL;
-	normalized = normalize_text_input(text.data, text.len);
-	if (text_has_inner_null_byte(text.data, text.len))
-	{
-		pg_log_error("\"%s\" is not a text file: byte %zu is a null byte", path, strlen(text.data) + 1);
-		free(normalized);
-		normalized = NULL;
-	}
+	normalized = normalize_text_input(text.data, text.len, path);
 	free(text.data);
 	errno = EILSEQ;
 	return normalized;

@@ -14,8 +14,7 @@ extern bool directory_has_only(const char *directory, bool (*matches) (const cha
 
 extern char *file_read_text_if_exists(const char *path);
 extern char *file_read_if_possible(const char *path);
-extern bool text_has_inner_null_byte(const char *bytes, size_t length);
-extern char *normalize_text_input(const char *bytes, size_t length);
+extern char *normalize_text_input(const char *bytes, size_t length, const char *name);
 extern char *file_read_normalized(const char *path);
 
 extern bool remove_tree(const char *path);

@@ -8,83 +8,73 @@
  */
 #include "file_io.h"
 
-#include "lib/stringinfo.h"
+#include <iconv.h>
 
 /*
- * Convert UTF-16 to an allocated UTF-8 string.  high_offset is the position of the high byte in
- * each code unit: 0 for big-endian, 1 for little-endian.  Surrogate pairs are not combined; the
- * names that we read do not need them.
+ * Convert UTF-16 with a byte order mark to an allocated UTF-8 string, and update *length.  Returns
+ * NULL, with errno set, on failure.  A line that was read up to its newline byte may lack the last
+ * byte; that newline is dropped.
  */
 static char *
-utf16_to_utf8(const unsigned char *bytes, size_t length, int high_offset)
+convert_utf16(const char *bytes, size_t *length)
 {
-	StringInfoData text;
+	iconv_t		converter = iconv_open("UTF-8", "UTF-16");
+	size_t		left = *length - (*length % 2 == 1 && bytes[*length - 1] == '\n');
+	size_t		room = 2 * left;
+	char	   *in = unconstify(char *, bytes);
+	char	   *text = pg_malloc0(room + 1);
+	char	   *out = text;
+	bool		converted;
 
-	initStringInfo(&text);
-	for (size_t i = 0; i < length; i += 2)
-	{
-		unsigned int low = i + 1 - high_offset < length ? bytes[i + 1 - high_offset] : 0;
-		unsigned int c = low | (i + high_offset < length ? bytes[i + high_offset] << 8 : 0);
-
-		if (c >= 0x800)
-			appendStringInfoChar(&text, (char) (0xe0 | c >> 12));
-		if (c >= 0x80)
-			appendStringInfoChar(&text, (char) ((c >= 0x800 ? 0x80 : 0xc0) | (c >> 6 & 0x3f)));
-		if (c != 0)
-			appendStringInfoChar(&text, (char) (c >= 0x80 ? 0x80 | (c & 0x3f) : c));
-	}
-	return text.data;
+	if (converter == (iconv_t) -1)	/* NOLINT(performance-no-int-to-ptr) */
+		return NULL;
+	converted = iconv(converter, &in, &left, &out, &room) != (size_t) -1;
+	(void) iconv_close(converter);
+	*length = out - text;
+	return converted ? text : NULL;
 }
 
-/*
- * Detect whether the input is UTF-16 or UTF-8, and return it as an allocated UTF-8 string without a
- * byte order mark.
- */
+/* Return the text as an allocated UTF-8 string.  Logs an error and returns NULL if it is none. */
 static char *
-decode_to_utf8(const char *bytes, size_t length)
+decode(const char *bytes, size_t length, const char *name)
 {
-	const unsigned char *raw = (const unsigned char *) bytes;
-
-	if (length >= 2 && raw[0] == 0xff && raw[1] == 0xfe)
-		return utf16_to_utf8(raw + 2, length - 2, 1);
-	if (length >= 2 && raw[0] == 0xfe && raw[1] == 0xff)
-		return utf16_to_utf8(raw + 2, length - 2, 0);
-	/* Without a byte order mark, recognize UTF-16 by the NUL byte in its first ASCII character. */
-	if (length >= 2 && raw[0] != 0 && raw[1] == 0)
-		return utf16_to_utf8(raw, length, 1);
-	if (length >= 2 && raw[0] == 0 && raw[1] != 0)
-		return utf16_to_utf8(raw, length, 0);
 	if (length >= 3 && memcmp(bytes, "\xef\xbb\xbf", 3) == 0)
-		return pnstrdup(bytes + 3, length - 3);
-	return pnstrdup(bytes, length);
-}
-
-/*
- * Return true if normalize_text_input() would stop at a null byte that is followed by more text.
- */
-bool
-text_has_inner_null_byte(const char *bytes, size_t length)
-{
-	size_t		first = strnlen(bytes, length);
-
-	while (length > first && bytes[length - 1] == '\0')
+	{
+		bytes += 3;
+		length -= 3;
+	}
+	else if (length >= 2 && (memcmp(bytes, "\xff\xfe", 2) == 0 || memcmp(bytes, "\xfe\xff", 2) == 0))
+	{
+		bytes = convert_utf16(bytes, &length);
+		if (bytes == NULL)
+		{
+			pg_log_error("could not convert \"%s\" from UTF-16: %m", name);
+			pg_log_error_hint("Save it as UTF-8.");
+			return NULL;
+		}
+	}
+	while (length > 0 && bytes[length - 1] == '\0')
 		length--;
-
-	/* decode_to_utf8() reads the input as UTF-16 in the other cases. */
-	return length > first && (first >= 2 ? memcmp(bytes, "\xff\xfe", 2) != 0 && memcmp(bytes, "\xfe\xff", 2) != 0 :
-							  bytes[0] == bytes[1]);
+	if (strnlen(bytes, length) == length)
+		return pnstrdup(bytes, length);
+	pg_log_error("\"%s\" is not a text file: byte %zu is a null byte", name, strlen(bytes) + 1);
+	pg_log_error_hint("If it is in UTF-16 without a byte order mark, save it as UTF-8.");
+	return NULL;
 }
 
 /*
  * Return the input as an allocated UTF-8 string.  Converts UTF-16, removes a byte order mark, turns
- * CRLF and CR into LF, and replaces non-breaking spaces by ordinary ones.
+ * CRLF and CR into LF, and replaces non-breaking spaces by ordinary ones.  If the input is not
+ * text, logs an error with its name and returns NULL.
  */
 char *
-normalize_text_input(const char *bytes, size_t length)
+normalize_text_input(const char *bytes, size_t length, const char *name)
 {
-	char	   *text = decode_to_utf8(bytes, length);
+	char	   *text = decode(bytes, length, name);
 	char	   *to = text;
 
+	if (text == NULL)
+		return NULL;
 	for (const char *from = text; *from != '\0'; from++)
 	{
 		if (from[0] == '\r' && from[1] == '\n')

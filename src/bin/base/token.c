@@ -90,29 +90,38 @@ bad_token(const char *why)
 	exit(EXIT_USAGE);
 }
 
+/*
+ * Append to "raw" up to the byte "last" or the end of the input, and return all of it as text.
+ * Exits on failure.
+ */
 static char *
-read_stream(FILE *in, const char *name)
+read_until(FILE *in, int last, const char *name, StringInfo raw)
 {
-	char	   *text = pg_malloc(TOKEN_BYTES_MAX + 1);
-	size_t		length = fread(text, 1, TOKEN_BYTES_MAX, in);
+	char	   *text;
 
+	for (int c = 0; c != last && raw->len < TOKEN_BYTES_MAX && (c = getc(in)) != EOF;)
+		appendStringInfoChar(raw, (char) c);
 	if (ferror(in))
 		pg_fatal("could not read %s: %m", name);
-	return normalize_text_input(text, length);
+	text = normalize_text_input(raw->data, raw->len, name);
+	if (text == NULL)
+		exit(EXIT_USAGE);
+	return text;
 }
 
-/* One line: whoever writes it into a pipe may leave that open. */
+/*
+ * Read one line of standard input: whoever writes it into a pipe may leave that open.  "raw" has
+ * the earlier lines, because only the first has the byte order mark.
+ */
 static char *
-read_line(FILE *in)
+read_line(StringInfo raw)
 {
-	StringInfoData line;
-	int			c = 0;
+	char	   *text = read_until(stdin, '\n', "standard input", raw);
+	char	   *line = text + Max(strlen(text), 1) - 1;
 
-	initStringInfo(&line);
-	/* UTF-16 has bytes that are 0 */
-	while (c != '\n' && line.len < TOKEN_BYTES_MAX && (c = getc(in)) != EOF)
-		appendStringInfoChar(&line, (char) c);
-	return normalize_text_input(line.data, line.len);
+	while (line > text && line[-1] != '\n')
+		line--;
+	return line;
 }
 
 /* The sentence that "token" prints before the line with it; a mistyped token has one word. */
@@ -128,7 +137,9 @@ token_text(const char *given)
 {
 	FILE	   *in;
 	char	   *text;
+	StringInfoData raw;
 
+	initStringInfo(&raw);
 	if (given == NULL)
 		given = getenv("PG_QUORUM_TOKEN");
 	if (given == NULL)
@@ -144,9 +155,9 @@ token_text(const char *given)
 	{
 		if (isatty(STDIN_FILENO))
 			fprintf(stderr, "Token: ");
-		text = read_line(stdin);
+		text = read_line(&raw);
 		for (int i = 0; i < LINES_BEFORE && !feof(stdin) && is_before_token(text); i++)
-			text = read_line(stdin);
+			text = read_line(&raw);
 		return text;
 	}
 	if (given[0] != '@')
@@ -154,7 +165,7 @@ token_text(const char *given)
 	in = fopen_checking_links(given + 1);
 	if (in == NULL)
 		pg_fatal("could not open \"%s\": %m", given + 1);
-	text = read_stream(in, given + 1);
+	text = read_until(in, EOF, given + 1, &raw);
 	fclose(in);
 	return text;
 }

@@ -327,8 +327,10 @@ list_rules(const Survey *survey)
 static char *
 normalize_rule_argument(const char *argument)
 {
-	char	   *text = normalize_text_input(argument, strlen(argument));
+	char	   *text = normalize_text_input(argument, strlen(argument), argument);
 
+	if (text == NULL)
+		exit(EXIT_USAGE);
 	return config_trim(config_join_continued_lines(text));
 }
 
