@@ -6,11 +6,11 @@ ifneq ($(PGXS),)
 BIN_SRC = $(sort $(wildcard src/bin/*.c src/bin/*/*.c))
 BIN_OBJS = $(BIN_SRC:src/bin/%.c=build/bin/%.o)
 COMMAND_OBJS = $(BIN_OBJS) $(SHARED_SRC:.c=.o) $(CORE_SRC:.c=.o) $(HTTP_SRC:.c=.o) src/net/secret_keys.o \
-	build/frontend/net/transport_tls.o
+	build/frontend/net/transport_tls.o build/frontend/net/clock.o
 # The witness links the consensus core and the transport, but not libpq.
 WITNESS_SRC = $(sort $(wildcard src/witness/*.c))
 WITNESS_OBJS = $(CORE_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(patsubst src/%.c,build/frontend/%.o,$(NET_SRC) $(WITNESS_SRC)) \
-	$(addprefix build/bin/base/,options.o os_user.o token.o file_io.o normalize_text_encoding.o)
+	src/shared/processes.o $(addprefix build/bin/base/,options.o os_user.o token.o file_io.o normalize_text_encoding.o)
 
 all: build/bin/pg_quorum build/bin/pg_quorum_witness
 # libpq_pgport is not used: from PostgreSQL 17 on it contains only libpq.

@@ -10,11 +10,9 @@
 #include "transport_lookup.h"
 
 #include <netdb.h>
-#include <pthread.h>
-#include <signal.h>
 #include <sys/socket.h>
 
-#define STACK_SIZE	(512 * 1024)
+#include "thread.h"
 
 enum
 {
@@ -51,28 +49,6 @@ ask(void *arg)
 	return NULL;
 }
 
-/* With every signal blocked, as a thread inherits that. */
-static bool
-begin(PgqLookup *lookup)
-{
-	pthread_attr_t attributes;
-	pthread_t	thread;
-	sigset_t	all;
-	sigset_t	before;
-	bool		begun;
-
-	if (pthread_attr_init(&attributes) != 0)
-		return false;
-	(void) pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);
-	(void) pthread_attr_setstacksize(&attributes, STACK_SIZE);
-	sigfillset(&all);
-	(void) pthread_sigmask(SIG_SETMASK, &all, &before);
-	begun = pthread_create(&thread, &attributes, ask, lookup) == 0;
-	(void) pthread_sigmask(SIG_SETMASK, &before, NULL);
-	(void) pthread_attr_destroy(&attributes);
-	return begun;
-}
-
 PgqLookup *
 pgq_lookup_start(const char *host)
 {
@@ -82,7 +58,7 @@ pgq_lookup_start(const char *host)
 		return NULL;
 	lookup->state = LOOKUP_ASKED;
 	strlcpy(lookup->host, host, sizeof(lookup->host));
-	if (begin(lookup))
+	if (pgq_start_thread(ask, lookup))
 		return lookup;
 	free(lookup);
 	return NULL;

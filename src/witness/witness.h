@@ -67,9 +67,6 @@ extern int	witness_status_print(void);
 /* So that nothing more can be written in the directory of the witness. */
 extern bool witness_disk_is_full(void);
 
-/* systemd, when it is there and wants to know. */
-extern void witness_notify(const char *state);
-
 /* ---- key_update.c ---------------------------------------------------------- */
 
 extern bool witness_apply_delivery(const char *secret_file, const PgqDelivery *delivery);

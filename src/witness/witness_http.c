@@ -84,8 +84,7 @@ stop_http_process(void)
 {
 	(void) close(lifeline);
 	(void) kill(http_pid, SIGKILL);
-	while (waitpid(http_pid, NULL, 0) < 0 && errno == EINTR)
-		;
+	(void) pgq_wait_for_child(http_pid);
 	http_pid = -1;
 }
 

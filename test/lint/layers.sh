@@ -30,7 +30,7 @@ net_layers='
 clock report secret_keys hardware_id_unique messages_matched_by_cli join_marker forming_marker clone_request_file
 host.h
 replace_file
-seqlock clock.c report.c secret_file state story transport
+seqlock thread clock.c report.c secret_file state story transport
 invitation
 '
 # The PostgreSQL headers that src/net may include.  The witness gets their functions from

@@ -7,7 +7,7 @@
 
 #include "cli_common.h"
 
-/* When the command's process group receives SIGTERM and SIGKILL, as boottime_us() values. */
+/* When the command's process group receives SIGTERM and SIGKILL, as pgq_now_boot() values. */
 typedef struct WatchdogDeadline
 {
 	uint64		term_at;

@@ -212,3 +212,16 @@ is_pgdata_owner(void)
 
 	return directory != NULL && stat(directory, &status) == 0 && status.st_uid == geteuid();
 }
+
+/* Flush the output and fork.  Exits on failure. */
+pid_t
+fork_or_exit(void)
+{
+	pid_t		pid;
+
+	fflush(NULL);
+	pid = fork();
+	if (pid < 0)
+		pg_fatal("could not start another process: %m");
+	return pid;
+}

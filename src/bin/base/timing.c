@@ -1,10 +1,8 @@
 /*
  * timing.c
- *	  The command's monotonic clocks, and polling loops with a timeout.
+ *	  The command's monotonic clock, and polling loops with a timeout.
  */
 #include "timing.h"
-
-#include "portability/instr_time.h"
 
 /*
  * Return the time in milliseconds on a monotonic clock, for timeouts.
@@ -12,10 +10,7 @@
 int64
 monotonic_ms(void)
 {
-	instr_time	now;
-
-	INSTR_TIME_SET_CURRENT(now);
-	return (int64) INSTR_TIME_GET_MILLISEC(now);
+	return (int64) (pgq_now_mono() / 1000);
 }
 
 /* Prepare to make an attempt every interval_ms, for timeout_ms from now. */
@@ -40,17 +35,4 @@ retry_next(Retry *retry)
 	}
 	retry->started = true;
 	return !interrupted();
-}
-
-/*
- * Return CLOCK_BOOTTIME in microseconds.  This clock is monotonic and keeps running while the host
- * is suspended, which matters for lease deadlines.
- */
-uint64
-boottime_us(void)
-{
-	struct timespec now;
-
-	(void) clock_gettime(CLOCK_BOOTTIME, &now);
-	return (uint64) now.tv_sec * 1000000 + now.tv_nsec / 1000;
 }

@@ -1,6 +1,6 @@
 /*
  * timing.h
- *	  The command's monotonic clocks, and polling loops with a timeout.
+ *	  The command's monotonic clock, and polling loops with a timeout.
  */
 #ifndef PGQ_TIMING_H
 #define PGQ_TIMING_H
@@ -8,8 +8,6 @@
 #include "cli_common.h"
 
 extern int64 monotonic_ms(void);
-
-extern uint64 boottime_us(void);
 
 /* State of a polling loop: for (Retry retry = retry_for(...); retry_next(&retry);) */
 typedef struct Retry

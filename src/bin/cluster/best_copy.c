@@ -9,16 +9,6 @@
 #include "admin_function_call.h"
 #include "best_copy.h"
 
-static uint64
-end_lsn(const Member *member)
-{
-	uint32		high = 0;
-	uint32		low = 0;
-
-	(void) (member->lsn != NULL && sscanf(member->lsn, "%X/%X", &high, &low));
-	return (uint64) high << 32 | low;
-}
-
 /*
  * Return true if the WAL of "one" ends after that of "other", comparing timelines first and then
  * LSNs.  An unknown value counts as zero.
@@ -29,7 +19,7 @@ member_has_more_wal(const Member *one, const Member *other)
 	int			timelines = (one->timeline != NULL ? atoi(one->timeline) : 0) -
 		(other->timeline != NULL ? atoi(other->timeline) : 0);
 
-	return timelines != 0 ? timelines > 0 : end_lsn(one) > end_lsn(other);
+	return timelines != 0 ? timelines > 0 : pgq_parse_lsn(one->lsn) > pgq_parse_lsn(other->lsn);
 }
 
 /*
@@ -70,7 +60,7 @@ list_members_ahead(const Survey *survey, const Member *member)
 	{
 		if (other != member && has_running_copy(other) &&
 			(!is_wal_end_known(other) || member_has_more_wal(other, member) ||
-			 end_lsn(other) > end_lsn(member) ||
+			 pgq_parse_lsn(other->lsn) > pgq_parse_lsn(member->lsn) ||
 			 (pgq_problem_kind_of_reason(other->reason) == PGQ_PROBLEM_KEPT_COMMITS &&
 			  pgq_problem_kind_of_reason(member->reason) != PGQ_PROBLEM_KEPT_COMMITS)))
 			names = names == NULL ? other->name : psprintf("%s, %s", names, other->name);

@@ -22,7 +22,6 @@
 
 #include <poll.h>
 #include <signal.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "bin/host/member_config_files.h"
@@ -492,8 +491,7 @@ pgbouncer_resume_all_when_primary_up(void)
 	if (resumer_pid <= 0)
 		return true;
 	close(resumer_pipe);
-	while (waitpid(resumer_pid, &status, 0) < 0 && errno == EINTR)
-		;
+	status = pgq_wait_for_child(resumer_pid);
 	resumer_pid = 0;
 	return status == 0;
 }

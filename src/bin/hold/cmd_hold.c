@@ -38,7 +38,7 @@ typedef struct Hold
 	int			conflict_code;	/* exit code if the lease is not acquired or is lost */
 	char		token[32];		/* number from quorum.acquire() that identifies our lease (a fencing
 								 * token); "" = not held */
-	uint64		lease_start_us;	/* boottime_us() before sending the request that last acquired or
+	uint64		lease_start_us;	/* pgq_now_boot() before sending the request that last acquired or
 								 * renewed the lease */
 	char	   *last_error;		/* error message of the last response; NULL = none */
 	bool		permanent_error;	/* the last error will not go away by retrying */
@@ -113,7 +113,7 @@ call_lease_function(Hold *hold, const char *sql, int count, const char *const *v
 		hold->conn = connect_to_primary(hold->spec);
 	if (hold->conn == NULL)
 		return NULL;
-	*start_us = boottime_us();
+	*start_us = pgq_now_boot();
 	result = query(hold->conn, sql, count, values, timeout_ms, NULL, NULL);
 	if (result != NULL && PQntuples(result) == 1)
 		value = pg_strdup(PQgetvalue(result, 0, 0));
@@ -180,13 +180,13 @@ try_acquire_lease(Hold *hold, int wait)
 static bool
 acquire_lease_with_retry(Hold *hold)
 {
-	uint64		start_us = boottime_us();
+	uint64		start_us = pgq_now_boot();
 	int			pause = RETRY_MS;
 	bool		lost;
 
 	for (;;)
 	{
-		int			waited = (int) ((boottime_us() - start_us) / 1000000);
+		int			waited = (int) ((pgq_now_boot() - start_us) / 1000000);
 		int			left = hold->wait < 0 ? ACQUIRE_WAIT_SECONDS : Max(0, hold->wait - waited);
 
 		/*
@@ -265,13 +265,13 @@ run_command_while_renewing(Hold *hold, char **command, bool *lease_expired)
 	*lease_expired = false;
 	for (;;)
 	{
-		uint64		now = boottime_us();
+		uint64		now = pgq_now_boot();
 		uint64		wait_ms = lost ? WATCHDOG_POLL_MS : now < next ? (next - now) / 1000 + 1 : 0;
 		bool		ended =
 			supervised_command_kill_if_overdue_and_wait(&watchdog,
 														(int) Min(wait_ms, WATCHDOG_POLL_MS));
 
-		now = boottime_us();
+		now = pgq_now_boot();
 		*lease_expired = *lease_expired || now >= watchdog.deadline.term_at;
 		if (ended)
 			break;

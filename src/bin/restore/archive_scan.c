@@ -141,7 +141,6 @@ process_waldump_line(Archive *archive, char *line)
 	const RecoveryTarget *target = archive->target;
 	WalRecordInfo record;
 	char	   *description;
-	uint32		start[2];
 	bool		before;
 
 	if (!parse_waldump_line(line, &record, &description) || record.lsn <= archive->last_record_lsn)
@@ -169,8 +168,7 @@ process_waldump_line(Archive *archive, char *line)
 				 record.time);
 	description = skip_prefix(description, "BACKUP_END ");
 	archive->backup_end_seen |= description != NULL &&
-		sscanf(description, "%X/%X", &start[0], &start[1]) == 2 &&
-		((uint64) start[0] << 32 | start[1]) == archive->backup->backup_start_lsn;
+		pgq_parse_lsn(description) == archive->backup->backup_start_lsn;
 	archive->target_reached = target_stops_after(target, &record);
 }
 

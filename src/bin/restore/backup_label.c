@@ -43,17 +43,15 @@ parse_backup_label(BackupInfo *backup, char *text, uint64 min_recovery_lsn)
 	char	   *method = find_label_value(text, "BACKUP METHOD: ");
 	char	   *from = find_label_value(text, "BACKUP FROM: ");
 	bool		standby = from != NULL && strcmp(from, "standby") == 0;
-	uint32		high;
-	uint32		low;
 
 	if (find_label_value(text, "INCREMENTAL FROM LSN: ") != NULL)
 		return refuse("the backup is incremental, and cannot be restored on its own",
 					  "Create a full backup with pg_combinebackup, and restore that.");
-	if (start == NULL || timeline == NULL || sscanf(start, "%X/%X", &high, &low) != 2)
+	if (timeline == NULL || pgq_parse_lsn(start) == 0)
 		return refuse("backup_label cannot be read",
 					  "The file lacks a valid START WAL LOCATION or START TIMELINE line. Restore the "
 					  "backup again.");
-	backup->start_lsn = backup->backup_start_lsn = (uint64) high << 32 | low;
+	backup->start_lsn = backup->backup_start_lsn = pgq_parse_lsn(start);
 	backup->timeline = (uint32) strtoul(timeline, NULL, 10);
 	backup->started_at = find_label_value(text, "START TIME: ");
 	backup->has_end_record = !standby && method != NULL && strcmp(method, "streamed") == 0;

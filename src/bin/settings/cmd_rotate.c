@@ -83,16 +83,6 @@ query_rotation_steps(const Survey *survey, int *steps)
 	}
 }
 
-/* Parse an LSN in "%X/%X" form.  Returns 0 for NULL or invalid input. */
-static uint64
-parse_lsn(const char *lsn)
-{
-	uint32		high;
-	uint32		low;
-
-	return lsn != NULL && sscanf(lsn, "%X/%X", &high, &low) == 2 ? (uint64) high << 32 | low : 0;
-}
-
 /* Return the leader's WAL flush LSN, or 0 if it cannot be determined. */
 static uint64
 query_leader_flush_lsn(const Survey *survey)
@@ -100,7 +90,7 @@ query_leader_flush_lsn(const Survey *survey)
 	PGresult   *result = survey->leader == NULL || survey->leader->endpoint == NULL ? NULL :
 		query_quietly(survey->leader->endpoint->conn, "SELECT pg_catalog.pg_current_wal_flush_lsn() AS lsn",
 					  survey->spec->timeout_ms);
-	uint64		end = parse_lsn(result_field(result, 0, "lsn"));
+	uint64		end = pgq_parse_lsn(result_field(result, 0, "lsn"));
 
 	PQclear(result);
 	return end;
@@ -123,7 +113,7 @@ delayed_standby_received_step(const Survey *survey, const Member *member, uint64
 		return false;
 	if (*end == 0)
 		*end = query_leader_flush_lsn(survey);
-	return *end != 0 && parse_lsn(member->lsn) >= *end;
+	return *end != 0 && pgq_parse_lsn(member->lsn) >= *end;
 }
 
 /*

@@ -19,7 +19,6 @@
 #include <poll.h>
 #include <signal.h>
 #include <sys/mman.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "bin/cluster/best_copy.h"
@@ -199,8 +198,7 @@ void
 up_responder_stop(void)
 {
 	if (responder_pid != 0 && kill(responder_pid, SIGKILL) == 0)
-		while (waitpid(responder_pid, NULL, 0) < 0 && errno == EINTR)
-			;
+		(void) pgq_wait_for_child(responder_pid);
 	responder_pid = 0;
 }
 

@@ -9,23 +9,9 @@
 
 #include <signal.h>
 #include <sys/prctl.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #define PARALLEL_PROCESSES_MAX		8
-
-static bool
-wait_for_child_success(pid_t child)
-{
-	int			status;
-
-	while (waitpid(child, &status, 0) < 0)
-	{
-		if (errno != EINTR)
-			return false;
-	}
-	return WIFEXITED(status) && WEXITSTATUS(status) == 0;
-}
 
 /*
  * Distribute "databases" databases over up to PARALLEL_PROCESSES_MAX processes, including the
@@ -54,6 +40,6 @@ split_databases_across_processes(int databases, ParallelJobFunc run, const void 
 	}
 	done = run(0, count, job);
 	for (int i = 1; i < count; i++)
-		done &= children[i] > 0 ? wait_for_child_success(children[i]) : run(i, count, job);
+		done &= children[i] > 0 ? pgq_wait_for_child(children[i]) == 0 : run(i, count, job);
 	return done;
 }

@@ -16,7 +16,6 @@
 
 #include <sys/mman.h>
 #include <sys/socket.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "miscadmin.h"
@@ -31,6 +30,7 @@
 #include "base/background_worker.h"
 #include "base/guc.h"
 #include "http_monitor.h"
+#include "shared/processes.h"
 
 #define RESTART_DELAY_MS	1000	/* minimum time between two starts of the HTTP process */
 #define BLOCK_NAME			"pg_quorum monitor"
@@ -58,12 +58,9 @@ const PgqBlock pgq_monitor_block =
 static void
 stop_http_process(void)
 {
-	int			status = 0;
-
 	(void) close(child_sock);
 	(void) kill(child_pid, SIGKILL);
-	while (waitpid(child_pid, &status, 0) < 0 && errno == EINTR)
-		;
+	(void) pgq_wait_for_child(child_pid);
 	child_pid = -1;
 }
 

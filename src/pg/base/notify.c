@@ -8,9 +8,7 @@
  */
 #include "postgres.h"
 
-#include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/un.h>
 #include <unistd.h>
 
 #include "miscadmin.h"
@@ -18,6 +16,7 @@
 #include "utils/guc.h"
 
 #include "notify.h"
+#include "shared/processes.h"
 #include "shmem.h"
 
 #define VARIABLE	"NOTIFY_SOCKET"
@@ -31,7 +30,6 @@ static bool busy = false;
 static uint64 said_at = 0;		/* mono microseconds */
 
 static void forget_pid(int code, Datum arg);
-static void say(const char *text);
 
 void
 pgq_notify_mute(void)
@@ -94,35 +92,13 @@ pgq_notify_busy(void)
 			 busy ? "" : "\nSTATUS=Rewinding or cloning this server; see the server log");
 	busy = true;
 	said_at = now;
-	say(text);
+	pgq_notify_service_manager(text);
 }
 
 void
 pgq_notify_done(void)
 {
 	if (busy)
-		say("STATUS=");
+		pgq_notify_service_manager("STATUS=");
 	busy = false;
-}
-
-/* Never waits: a manager that does not read gets no news. */
-static void
-say(const char *text)
-{
-	const char *name = getenv(VARIABLE);
-	struct sockaddr_un address = {.sun_family = AF_UNIX};
-	size_t		length = name != NULL ? strlen(name) : 0;
-	int			fd;
-
-	if (length < 2 || length >= sizeof(address.sun_path) || (name[0] != '/' && name[0] != '@'))
-		return;
-	memcpy(address.sun_path, name, length);
-	if (name[0] == '@')
-		address.sun_path[0] = '\0';
-	fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-	if (fd < 0)
-		return;
-	(void) sendto(fd, text, strlen(text), MSG_NOSIGNAL, (struct sockaddr *) &address,
-				  offsetof(struct sockaddr_un, sun_path) + length);
-	close(fd);
 }

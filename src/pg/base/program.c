@@ -15,7 +15,6 @@
  */
 #include "postgres.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
@@ -41,6 +40,7 @@
 #include "files.h"
 #include "net/clock.h"
 #include "shared/libpq_env.h"
+#include "shared/processes.h"
 
 #ifndef MFD_NOEXEC_SEAL
 #define MFD_NOEXEC_SEAL	0x0008U
@@ -258,8 +258,7 @@ pgq_program_send_off(const char *name, const char *const *arguments, int *input,
 	}
 	if (pid < 0)
 		ereport(LOG, (errmsg("could not start \"%s\": %m", path)));
-	while (pid > 0 && waitpid(pid, NULL, 0) < 0 && errno == EINTR)
-		;
+	(void) pgq_wait_for_child(pid);
 	close(to[0]);
 	close(from[1]);
 	*input = to[1];
@@ -471,8 +470,7 @@ end_server(pid_t pid)
 	if (pid != 0)
 	{
 		(void) kill(-pid, SIGKILL);
-		while (waitpid(pid, NULL, 0) < 0 && errno == EINTR)
-			;
+		(void) pgq_wait_for_child(pid);
 	}
 	if (MyProcPid != PostmasterPid)
 		proc_exit(0);
@@ -530,11 +528,9 @@ pgq_program_lock(const char *file)
 int
 pgq_program_signal(bool (*is_meant) (pid_t pid), int signal)
 {
-	DIR		   *dir = opendir("/proc");
-	struct dirent *entry;
 	int			count = 0;
 
-	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	foreach_readable_dir_entry(entry, "/proc")
 	{
 		pid_t		pid = atoi(entry->d_name);
 
@@ -544,8 +540,6 @@ pgq_program_signal(bool (*is_meant) (pid_t pid), int signal)
 		if (signal != 0)
 			(void) kill(pid, signal);
 	}
-	if (dir != NULL)
-		closedir(dir);
 	return count;
 }
 
@@ -557,39 +551,19 @@ static void
 end_holders(int lock)
 {
 	struct stat ours;
-	DIR		   *processes = opendir("/proc");
-	struct dirent *process;
 
-	if (processes == NULL || fstat(lock, &ours) != 0)
+	if (fstat(lock, &ours) != 0)
 		return;
-	while ((process = readdir(processes)) != NULL)
+	foreach_readable_dir_entry(entry, "/proc")
 	{
-		pid_t		pid = atoi(process->d_name);
-		char		path[MAXPGPATH];
-		DIR		   *files;
-		struct dirent *file;
+		pid_t		pid = atoi(entry->d_name);
 
-		if (pid <= 0 || pid == MyProcPid)
+		if (!pgq_process_has_file_open(pid, &ours))
 			continue;
-		snprintf(path, sizeof(path), "/proc/%d/fd", (int) pid);
-		files = opendir(path);
-		while (files != NULL && (file = readdir(files)) != NULL)
-		{
-			struct stat theirs;
-
-			snprintf(path, sizeof(path), "/proc/%d/fd/%.20s", (int) pid, file->d_name);
-			if (stat(path, &theirs) != 0 || theirs.st_dev != ours.st_dev ||
-				theirs.st_ino != ours.st_ino)
-				continue;
-			ereport(LOG, (errmsg("quorum: killing process %d, which was left over from an earlier "
-								 "rewind or clone", (int) pid)));
-			(void) kill(pid, SIGKILL);
-			break;
-		}
-		if (files != NULL)
-			closedir(files);
+		ereport(LOG, (errmsg("quorum: killing process %d, which was left over from an earlier "
+							 "rewind or clone", (int) pid)));
+		(void) kill(pid, SIGKILL);
 	}
-	closedir(processes);
 }
 
 void

@@ -21,7 +21,6 @@
 #include <poll.h>
 #include <signal.h>
 #include <sys/shm.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "storage/pg_shmem.h"
@@ -29,6 +28,7 @@
 #include "base/compat.h"
 #include "base/files.h"
 #include "boot.h"
+#include "shared/processes.h"
 
 #define DETACH_TIMEOUT_MS	10000	/* while the helper is attached, a new server would refuse to
 									 * start */
@@ -64,8 +64,7 @@ pgq_fork_helper_to_free_shmem(void)
 		hold_shmem_until_exec(ready_pipe[1], exec_pipe[0]);
 	close(ready_pipe[1]);
 	close(exec_pipe[0]);
-	while (pid > 0 && waitpid(pid, NULL, 0) < 0 && errno == EINTR)
-		;
+	(void) pgq_wait_for_child(pid);
 
 	/*
 	 * The pipe becomes readable when the helper has detached from the System V segment or has

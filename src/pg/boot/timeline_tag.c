@@ -19,6 +19,7 @@
 #include "base/background_worker.h"
 #include "base/log_event_watch.h"
 #include "boot.h"
+#include "net/thread.h"
 #include "wal/timeline.h"
 
 #define EXPLANATION		"no recovery target specified\n"
@@ -51,7 +52,7 @@ write_tag(const char *message)
 		snprintf(text, sizeof(text), PGQ_TIMELINE_TAG_PREFIX "%016llx)\n", tag) != LENGTH ||
 		pwrite(fd, text, LENGTH, offset) != LENGTH)
 		ereport(LOG, (errmsg("quorum: could not add a tag to file \"%s\"", path)));
-	if (fd >= 0 && !pgq_bgworker_start_thread(sync_and_close))
+	if (fd >= 0 && !pgq_start_thread(sync_and_close, NULL))
 		(void) sync_and_close(NULL);
 }
 

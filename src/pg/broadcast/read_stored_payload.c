@@ -9,6 +9,7 @@
 
 #include "base/files.h"
 #include "broadcast.h"
+#include "shared/lsn_text.h"
 
 /*
  * Parse the two header lines of the payload file.  Returns the name of the member that wrote it,
@@ -20,10 +21,8 @@ pgq_broadcast_parse_header(char **contents, XLogRecPtr *end)
 {
 	const char *source = strsep(contents, "\n");
 	const char *position = *contents != NULL ? strsep(contents, "\n") : "";
-	uint32		high;
-	uint32		low;
 
-	*end = sscanf(position, "%X/%X", &high, &low) == 2 ? (uint64) high << 32 | low : 0;
+	*end = pgq_parse_lsn(position);
 	return source;
 }
 

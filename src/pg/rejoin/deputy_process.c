@@ -36,6 +36,7 @@
 #include "base/program.h"
 #include "net/state.h"
 #include "rejoin.h"
+#include "shared/processes.h"
 #include "shared/running_copy_markers.h"
 
 #define DEPUTY_PROGRAM	"pg_quorum_witness"
@@ -226,8 +227,7 @@ pgq_deputy_stop(void)
 	if (ended == 0)
 	{
 		(void) kill(deputy_pid, SIGKILL);
-		while (waitpid(deputy_pid, &status, 0) < 0 && errno == EINTR)
-			;
+		status = pgq_wait_for_child(deputy_pid);
 	}
 	deputy_pid = 0;
 	(void) unsetenv(DEPUTY_PID_ENV);

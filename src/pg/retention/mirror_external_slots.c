@@ -34,6 +34,7 @@
 #include "base/guc.h"
 #include "base/remote_query.h"
 #include "retention.h"
+#include "shared/lsn_text.h"
 #include "stream/follow_leader.h"
 #include "stream/slots.h"
 #include "wal/old_segments.h"
@@ -176,8 +177,6 @@ read_leader_slot(PGconn *conn, const char *name, LeaderSlot *slot)
 	char		command[NAMEDATALEN + 64];
 	uint64		until = pgq_now_mono() + LEADER_TIMEOUT_MS * UINT64CONST(1000);
 	PGresult   *result;
-	uint32		high;
-	uint32		low;
 
 	snprintf(command, sizeof(command), "READ_REPLICATION_SLOT \"%s\"", name);
 	result = pgq_remote_query(conn, command, NULL, until);
@@ -191,8 +190,8 @@ read_leader_slot(PGconn *conn, const char *name, LeaderSlot *slot)
 	slot->physical = PQresultStatus(result) == PGRES_TUPLES_OK;
 	if (!slot->physical)
 		log_sync_failure(PQresultErrorMessage(result));
-	else if (sscanf(PQgetvalue(result, 0, 1), "%X/%X", &high, &low) == 2)
-		slot->restart_lsn = (uint64) high << 32 | low;
+	else
+		slot->restart_lsn = pgq_parse_lsn(PQgetvalue(result, 0, 1));
 	PQclear(result);
 	return true;
 }

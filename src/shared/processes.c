@@ -1,0 +1,83 @@
+/*
+ * processes.c
+ *	  Wait for, inspect and notify other processes.
+ */
+#include "c.h"
+
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "directory_scan.h"
+#include "processes.h"
+
+/* Wait until a child has exited, and return its wait status, or -1 if there is no such child. */
+int
+pgq_wait_for_child(pid_t pid)
+{
+	int			status = -1;
+
+	while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR)
+		;
+	return status;
+}
+
+/* Fill *stat.  Returns false, with *stat zeroed, if the process is not visible. */
+bool
+pgq_process_stat(pid_t pid, PgqProcessStat *stat)
+{
+	char		text[1024];
+	FILE	   *file;
+	const char *rest;
+
+	*stat = (PgqProcessStat) {0};
+	snprintf(text, sizeof(text), "/proc/%d/stat", (int) pid);
+	if ((file = fopen(text, "re")) == NULL)
+		return false;
+	text[fread(text, 1, sizeof(text) - 1, file)] = '\0';
+	fclose(file);
+	rest = strrchr(text, ')');	/* skip the command name, which may contain any character */
+	return rest != NULL &&
+		sscanf(rest, ") %c %d %*d %*d %*d %*d %*u %*u %*u %*u %*u %*u %*u %*d %*d %*d %*d %*d %*d %llu",
+			   &stat->state, &stat->parent, &stat->started) == 3;
+}
+
+/* Return true if "pid" is another process that has the file open. */
+bool
+pgq_process_has_file_open(pid_t pid, const struct stat *file)
+{
+	char		path[64];
+	struct stat status;
+
+	snprintf(path, sizeof(path), "/proc/%d/fd", (int) pid);
+	foreach_readable_dir_entry(entry, path)
+	{
+		if (pid != getpid() && fstatat(dirfd(entry_dir), entry->d_name, &status, 0) == 0 &&
+			status.st_dev == file->st_dev && status.st_ino == file->st_ino)
+			return true;
+	}
+	return false;
+}
+
+/* Send a message to systemd, if NOTIFY_SOCKET is set.  Never waits, and ignores failures. */
+void
+pgq_notify_service_manager(const char *text)
+{
+	const char *name = getenv("NOTIFY_SOCKET");
+	struct sockaddr_un address = {.sun_family = AF_UNIX};
+	size_t		length = name != NULL ? strlen(name) : 0;
+	int			fd;
+
+	if (length < 2 || length >= sizeof(address.sun_path) || (name[0] != '/' && name[0] != '@'))
+		return;
+	memcpy(address.sun_path, name, length);
+	if (name[0] == '@')
+		address.sun_path[0] = '\0';
+	fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+	if (fd < 0)
+		return;
+	(void) sendto(fd, text, strlen(text), MSG_NOSIGNAL, (struct sockaddr *) &address,
+				  offsetof(struct sockaddr_un, sun_path) + length);
+	close(fd);
+}
