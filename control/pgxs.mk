@@ -6,6 +6,9 @@ all:
 
 CC = gcc
 
+# The language is C23.  A distribution builds its packages with its own compiler, which gets C11 if it is too old.
+C_STANDARD := $(shell $(CC) -std=gnu23 -E - </dev/null >/dev/null 2>&1 && echo 23 || echo 11)
+
 # A sub-make repeats an unsuccessful search, because PostgreSQL may have been installed meanwhile.
 ifeq ($(PG_CONFIG),pg_config)
 PG_CONFIG := $(shell control/find_pg_config.sh 2>/dev/null || echo pg_config)

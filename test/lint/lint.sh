@@ -59,6 +59,7 @@ check_c()
 		left=$((left - 1))
 		case $word in
 			-D_FORTIFY_SOURCE*) ;;
+			-std=*23) set -- "$@" "${word%23}2x" ;; # the name that every clang-tidy knows
 			-D?* | -I?* | -std=* | -ffreestanding) set -- "$@" "$word" ;;
 			-isystem | -idirafter | -include)
 				set -- "$@" "$word" "$1"

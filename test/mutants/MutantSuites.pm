@@ -143,7 +143,7 @@ sub objects
 		my $include = $include{$directory} // '';
 		push @objects, $object;
 		next if -e $object;
-		$rules .= "$object:\n\t\@$cc -std=gnu11 -D_GNU_SOURCE -O2 -g -w -Isrc/core $include -c -o \$@ $source\n";
+		$rules .= "$object:\n\t\@$cc -D_GNU_SOURCE -O2 -g -w -Isrc/core $include -c -o \$@ $source\n";
 	}
 	if ($rules ne '')
 	{

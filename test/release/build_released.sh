@@ -14,15 +14,15 @@ result=build/released/$commit
 key=$({ echo "$CC"; $CC --version; "$PG_CONFIG"; cat test/release/build_released.sh test/release/released.h; } | sha256sum)
 cached=/var/cache/pg_quorum-released/${key%% *}/$commit/${target##*/}
 
-# The server headers take half of the compile time, so they are precompiled.
+# The server headers take half of the compile time, so they are precompiled.  The releases before 2.0 are not C23.
 build()
 {
 	mkdir "$tree/compiled"
 	echo '#include_next "postgres.h"' >"$tree/compiled/postgres.h"
 	cp test/release/released.h "$tree/released.c"
-	$MAKE -s -C "$tree" COPT="-O0 -g0 -x c-header" WERROR= released.o
+	$MAKE -s -C "$tree" COPT="-std=gnu17 -O0 -g0 -x c-header" WERROR= released.o
 	mv "$tree/released.o" "$tree/compiled/postgres.h.gch"
-	$MAKE -s -C "$tree" COPT="-O0 -g0 -Icompiled" WERROR= "$target"
+	$MAKE -s -C "$tree" COPT="-std=gnu17 -O0 -g0 -Icompiled" WERROR= "$target"
 }
 
 # The rename keeps a concurrent run from reading a partial file.

@@ -176,8 +176,7 @@ make_pair()
 	fi
 }
 
-# Install pg_quorum for the newer release from a copy of the sources.  Then build and test it with the older release,
-# whose headers do not compile as C23.
+# Install pg_quorum for the newer release from a copy of the sources.  Then build and test it with the older release.
 # shellcheck disable=SC2016
 run_pair='
 	cp -a /build /build-newer
@@ -186,7 +185,7 @@ run_pair='
 	cd /build
 	export PG_CONFIG="/usr/lib/postgresql/$2/bin/pg_config"
 	"$PG_CONFIG" --version
-	make --no-print-directory test-run EXTENDED=1 CC="gcc -std=gnu17" ONLY="$4"'
+	make --no-print-directory test-run EXTENDED=1 ONLY="$4"'
 
 # Test one release or a pair from conda-forge.  This needs no root file system, and the minor releases are compatible.
 test_conda()

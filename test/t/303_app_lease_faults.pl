@@ -23,7 +23,7 @@ $leader->safe_psql(
 	CREATE TABLE fenced (name text PRIMARY KEY, token int8, writes int8, late bool);
 	INSERT INTO fenced SELECT 'name' || i, 0, 0, false FROM generate_series(0, $names - 1) i});
 system_or_bail('sh', '-c',
-	"cc -std=gnu11 -D_GNU_SOURCE -O2 -I\$(pg_config --includedir) -o $dir/workers $FindBin::RealBin/../fault/app_lease/workers.c -L\$(pg_config --libdir) -lpq -lpthread"
+	"cc -D_GNU_SOURCE -O2 -I\$(pg_config --includedir) -o $dir/workers $FindBin::RealBin/../fault/app_lease/workers.c -L\$(pg_config --libdir) -lpq -lpthread"
 );
 my $run = IPC::Run::start([ "$dir/workers", $connection, $workers, $names, $ttl ], '<', \'', '>', "$dir/held");
 my $end = time() + 60 * $minutes;

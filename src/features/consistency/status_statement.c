@@ -19,6 +19,7 @@
 #include "utils/catcache.h"
 #include "utils/syscache.h"
 
+#include "base/compat.h"
 #include "consistency.h"
 
 #define STATUS_SCHEMA	"quorum"

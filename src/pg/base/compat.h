@@ -11,6 +11,7 @@
 
 #include "access/xlog.h"
 #include "miscadmin.h"
+#include "nodes/nodeFuncs.h"
 #include "replication/slot.h"
 #include "storage/latch.h"
 #include "storage/proc.h"
@@ -38,6 +39,20 @@
 #define pgq_create_wait_event_set(nevents) CreateWaitEventSet(NULL, (nevents))
 #else
 #define pgq_create_wait_event_set(nevents) CreateWaitEventSet(TopMemoryContext, (nevents))
+#endif
+
+/*
+ * PostgreSQL 15 declares the callback of a tree walker with an empty parameter list, which in C23
+ * means that it has no parameters.  Later versions have such macros themselves.
+ */
+#if PG_VERSION_NUM < 160000
+#define PGQ_WALKER(function) ((bool (*) ()) (pg_funcptr_t) (function))
+#define expression_tree_walker(node, walker, context) \
+	expression_tree_walker(node, PGQ_WALKER(walker), context)
+#define raw_expression_tree_walker(node, walker, context) \
+	raw_expression_tree_walker(node, PGQ_WALKER(walker), context)
+#define query_tree_walker(query, walker, context, flags) \
+	query_tree_walker(query, PGQ_WALKER(walker), context, flags)
 #endif
 
 /*
