@@ -8,13 +8,12 @@ FROM debian:${DEBIAN_SUITE}-slim AS postgresql
 ARG PG_MAJOR=15
 ARG DEBIAN_FRONTEND=noninteractive
 
-# The user ID is fixed, because volumes outlive images.  libnss-unknown gives every other user ID a
-# name, which initdb and peer authentication require.  If Debian lacks this major release, it comes
+# The user ID is fixed, because volumes outlive images.  If Debian lacks this major release, it comes
 # from the apt repository of the PostgreSQL project.
 RUN groupadd --gid 999 postgres && \
     useradd --uid 999 --gid 999 --home-dir /var/lib/postgresql --shell /bin/bash postgres && \
     apt-get update && \
-    apt-get install -y --no-install-recommends postgresql-common libnss-unknown locales xz-utils zstd && \
+    apt-get install -y --no-install-recommends postgresql-common locales xz-utils zstd && \
     echo 'create_main_cluster = off' >>/etc/postgresql-common/createcluster.conf && \
     if [ -z "$(apt-cache madison "postgresql-$PG_MAJOR")" ]; then \
         apt-get install -y --no-install-recommends ca-certificates gnupg && \
@@ -46,10 +45,13 @@ RUN make -s -j"$(nproc)" all && make -s install DESTDIR=/staging
 FROM postgresql
 ARG DEBIAN_FRONTEND=noninteractive
 ARG PACKAGES=
-RUN [ -z "$PACKAGES" ] || { \
-        apt-get update && \
-        apt-get install -y --no-install-recommends $PACKAGES && \
-        rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb; }
+
+# The poolers of the Helm chart run HAProxy and pgbouncer.  libnss-unknown gives every user ID a name,
+# which initdb and peer authentication require.  It comes last, because adduser then finds no free ID.
+RUN apt-get update && \
+    apt-get install -y --no-install-recommends haproxy pgbouncer $PACKAGES && \
+    apt-get install -y --no-install-recommends libnss-unknown && \
+    rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb
 COPY --from=build /staging/ /
 COPY control/container/pg_quorum-entrypoint control/container/pg_quorum-initdb /usr/local/bin/
 

@@ -10,8 +10,8 @@ set -eu
 . /sources/test/deploy/services.sh
 chart=control/helm/pg-quorum
 state=$LAB/state
-all_steps='lint from_1_4 install delete_leader delete_all rolling_update pod_down lose_claim scale keep_secret existing_secret
-	access certificate extension backup restore volumes major_upgrade lose_all_claims'
+all_steps='lint from_1_4 from_1_9 all_options install delete_leader delete_all rolling_update pod_down lose_claim scale witness pooler
+	keep_secret existing_secret access certificate extension backup restore volumes wal_volume major_upgrade lose_all_claims'
 
 # The Helm release under test, and the name of its client pod.
 release=pg writer=writer
@@ -25,13 +25,17 @@ ln -sfn /sources/control control
 # ---- the cluster --------------------------------------------------------------------------
 
 block() { /sources/test/deploy/pages/block.sh kubernetes.md "$1"; }
-follow() { eval "$(block "$1")"; }
-pods() { kubectl get pods -l "app.kubernetes.io/instance=$release" "$@"; }
+follow() { eval "$(block "$1" | sed "s/ pg / $release /; s,/pg\$,/$release,; s/ pg-\([0-9]\)/ $release-\1/")"; }
+select_pods() { labels=$1; shift; kubectl get pods -l "app.kubernetes.io/instance=$release$labels" "$@"; }
+pods() { select_pods ',app.kubernetes.io/name=pg-quorum,!app.kubernetes.io/component' "$@"; }
+voters() { select_pods ,app.kubernetes.io/name=pg-quorum "$@"; }
+poolers() { select_pods ,app.kubernetes.io/name=pg-quorum-pooler "$@"; }
+names() { "$@" -o 'jsonpath={.items[*].metadata.name}'; }
+count_ready() { "$@" -o json | jq '[.items[] | select(.metadata.deletionTimestamp == null and .status.containerStatuses[0].ready)] | length'; }
 in_pod() { pod=$1; shift; timeout 120 kubectl exec "$pod" -- "$@"; }
 sql() { in_pod "$1" psql -XAtq -d app -c "$2"; }
 leader() { in_pod "$release-1" pg_quorum status --json | jq -r .leader; }
 pod_ids() { pods -o 'jsonpath={.items[*].metadata.uid}'; }
-ready_pods() { pods -o json | jq '[.items[] | select(.metadata.deletionTimestamp == null and .status.containerStatuses[0].ready)] | length'; }
 pod_addresses() { pods -o 'jsonpath={.items[*].status.podIP}'; }
 secret_name() { kubectl get statefulset "$release" -o 'jsonpath={.spec.template.spec.volumes[?(@.name=="secret")].secret.secretName}'; }
 secret() { kubectl get secret "${2:-$(secret_name)}" -o "jsonpath={.data.$1}" | base64 -d; }
@@ -41,13 +45,14 @@ has_logged() { kubectl logs "$1" | grep -E "$2"; }
 
 is_healthy()
 {
-	[ "$(ready_pods)" = "$1" ] && in_pod "$release-0" pg_quorum status --json | jq ".status == \"healthy\" and .voters == $1" | grep -x true
+	[ "$(count_ready voters)" = "$1" ] && [ "$(count_ready poolers)" = "$(names poolers | wc -w)" ] &&
+		in_pod "$release-0" pg_quorum status --json | jq ".status == \"healthy\" and .voters == $1" | grep -x true
 }
 
 # lose_claims POD...: deletes the pods' volume claims, and the pods, because a claim in use is not removed.
 lose_claims()
 {
-	for pod; do kubectl delete pvc "data-$pod" --wait=false; done
+	for pod; do kubectl delete pvc "data-$pod" "wal-$pod" --ignore-not-found --wait=false; done
 	kubectl delete pod "$@"
 }
 
@@ -61,15 +66,15 @@ remove_release()
 show_state()
 {
 	kubectl get pods,pvc -o wide
-	for pod in $(kubectl get pods -o name); do echo "== $pod"; kubectl logs "$pod" --tail=15; done
+	for pod in $(kubectl get pods -o name); do echo "== $pod"; kubectl logs "$pod" --all-containers --tail=15; done
 }
 
 # ---- the client ---------------------------------------------------------------------------
 
-# The client is an ordinary pod.  It uses the URL that "helm install" prints, and the password from the Secret.
+# start_writer [URL_NAME]: the client is an ordinary pod.  It uses a URL that Helm prints, and the password from the Secret.
 start_writer()
 {
-	jq -n --arg image $IMAGE --rawfile script /sources/test/deploy/writer.sh --arg url "$(printed_url writes)" --arg name $writer '
+	jq -n --arg image $IMAGE --rawfile script /sources/test/deploy/writer.sh --arg url "$(printed_url "${1:-writes}")" --arg name $writer '
 		{apiVersion: "v1", kind: "Pod", metadata: {name: $name}, spec: {
 			terminationGracePeriodSeconds: 0,
 			securityContext: {runAsNonRoot: true, seccompProfile: {type: "RuntimeDefault"}},
@@ -80,7 +85,7 @@ start_writer()
 }
 
 printed_url() { echo "$(helm get notes "$release" | sed -n "s/^ *$1: *//p")&password=$(secret app-password "${2:-}")"; }
-redirect_writer() { printed_url writes "$@" | kubectl exec -i $writer -- sh -c 'cat >/tmp/new && mv /tmp/new /tmp/url'; }
+redirect_writer() { printed_url "$@" | kubectl exec -i $writer -- sh -c 'cat >/tmp/new && mv /tmp/new /tmp/url'; }
 note_identifier() { sql "$release-0" 'SELECT system_identifier FROM pg_control_system()' >"$state/$release.identifier"; }
 acknowledged() { kubectl logs $writer | grep -E '^[0-9]+ [0-9]+$'; }
 has_written_since() { [ "$(acknowledged | tail -n 1 | cut -d' ' -f1)" -gt "$1" ]; }
@@ -105,15 +110,88 @@ verify()
 	for pod in $(pods -o name); do
 		expect "system identifier of $pod" "$(sql "$pod" 'SELECT system_identifier FROM pg_control_system()')" "$(cat "$state/$release.identifier")"
 	done
-	acknowledged | cut -d' ' -f2 | sort >"$state/acknowledged"
-	sql "$(leader)" 'SELECT id FROM written' | sort >"$state/rows"
-	expect 'acknowledged rows that are missing' "$(comm -23 "$state/acknowledged" "$state/rows" | wc -l)" 0
-	echo "figure: $(wc -l <"$state/acknowledged") rows acknowledged so far, none lost"
+	acknowledged | cut -d' ' -f2 | sort >"$state/$release.acknowledged"
+	sql "$(leader)" 'SELECT id FROM written' | sort >"$state/$release.rows"
+	expect 'acknowledged rows that are missing' "$(comm -23 "$state/$release.acknowledged" "$state/$release.rows" | wc -l)" 0
+	echo "figure: $(wc -l <"$state/$release.acknowledged") rows acknowledged so far, none lost"
 }
 
 report_pause() { figure 'longest pause of writes' "$(longest_pause "$since" | cut -d' ' -f1)" "$@"; }
 
+# ---- faults -------------------------------------------------------------------------------
+
+# survive DESCRIPTION COMMAND...: runs the command, waits for three healthy voters, and reports the pause.
+survive()
+{
+	fault=$1 since=$(now_ms)
+	shift
+	"$@"
+	verify 3
+	figure "$fault: longest pause of writes" "$(longest_pause "$since" | cut -d' ' -f1)"
+}
+
+# firewall POD ARGUMENT...: runs iptables in the network namespace of the pod.
+firewall()
+{
+	process=$(grep -lsxz "HOSTNAME=$1" /proc/[0-9]*/environ | head -n 1)
+	shift
+	nsenter --net="${process%/*}/ns/net" iptables "$@"
+}
+
+is_unreachable() { [ "$(in_pod "$1" psql -XAtc "SELECT NOT reachable FROM quorum.members WHERE name = '$2' AND quorum.is_leader()")" = t ]; }
+has_lost() { for pod in $(names pods); do [ "$pod" = "$1" ] || ! is_unreachable "$pod" "$1" || return 0; done; return 1; }
+is_unready() { kubectl wait --for=condition=Ready=false "pod/$1" --timeout=0; }
+
+# cut_off POD: drops the packets between the pod and the other pods of the release, until writes continue without it.  The
+# client and the kubelet still reach the pod.
+cut_off()
+{
+	for address in $(select_pods '' --field-selector "metadata.name!=$1" -o 'jsonpath={.items[*].status.podIP}'); do
+		firewall "$1" -A INPUT -s "$address" -j DROP
+		firewall "$1" -A OUTPUT -d "$address" -j DROP
+	done
+	case $1 in
+		*-pooler-*) wait_until 120 "$1 leaves its Service" is_unready "$1" ;;
+		*) wait_until 120 "a leader runs without $1" has_lost "$1" ;;
+	esac
+	wait_until 120 'the client writes' has_written_since $(($(now_ms) + 5000))
+	firewall "$1" -F
+}
+
+standby() { names pods | tr ' ' '\n' | grep -vx "$(leader)" | head -n 1; }
+
+# survive_faults [POD...]: deletes each database pod and each given pod.  Cuts off the leader, a standby and the first given pod.
+survive_faults()
+{
+	for victim in $(names pods) "$@"; do
+		survive "deletion of $victim$([ "$victim" != "$(leader)" ] || echo ', the leader')" kubectl delete pod "$victim"
+	done
+	survive 'the leader is cut off' cut_off "$(leader)"
+	survive 'a standby is cut off' cut_off "$(standby)"
+	[ $# = 0 ] || survive "$1 is cut off" cut_off "$1"
+}
+
+# without_errors COMMAND...: checks that neither the client nor four lasting sessions of pgbench get an error from the poolers
+# while the command runs.
+without_errors()
+{
+	errors=$(kubectl logs $writer | grep -cvE '^[0-9]+ [0-9]+$' || :)
+	printf '%s\n' 'BEGIN;' 'UPDATE written SET id = id WHERE id = (SELECT min(id) FROM written);' 'COMMIT;' |
+		kubectl exec -i $writer -- sh -c 'cat >/tmp/script'
+	# shellcheck disable=SC2016
+	in_pod $writer sh -c 'pgbench -n -c 4 -R 20 -T 9999 -f /tmp/script "$(cat /tmp/url)" >/tmp/pgbench 2>&1 & echo $! >/tmp/pid'
+	wait_until 60 'pgbench is connected' in_pod $writer grep -q '^pgbench (' /tmp/pgbench
+	"$@"
+	# shellcheck disable=SC2016
+	in_pod $writer sh -c 'kill $(cat /tmp/pid) && ! grep -v "^pgbench (" /tmp/pgbench'
+	expect 'errors of the client' "$(kubectl logs $writer | grep -vE '^[0-9]+ [0-9]+$' | tail -n +$((errors + 1)))" ''
+}
+
+roll_out() { upgrade "$@"; await_rollout; }
+
 # ---- steps --------------------------------------------------------------------------------
+
+all_options=replicas=2,pooler.enabled=true,persistence.wal.size=1Gi
 
 step_lint()
 {
@@ -121,10 +199,11 @@ step_lint()
 	expect 'appVersion of the chart' "$(helm show chart $chart | sed -n 's/^appVersion: "\(.*\)"/\1/p')" \
 		"$(sed -n "s/^default_version = '\(.*\)'/\1/p" /sources/control/pg_quorum.control)"
 	helm lint --strict $chart --set existingSecret=own,podAntiAffinity=required,metrics.podMonitor.enabled=true,persistence.storageClass=fast
+	helm lint --strict $chart --set $all_options,tls.existingSecret=own
 	expect 'Secrets rendered with existingSecret' "$(helm template pg $chart --set existingSecret=own | grep -c '^kind: Secret')" 0
 	expect 'verification in a new cluster' "$(helm template pg $chart --set tls.existingSecret=own | grep -c verify-full)" 1
 	expect 'verification if it is declined' "$(helm template pg $chart --set tls.existingSecret=own,tls.verify=false | grep -c verify-full)" 0
-	for value in replicas=2 replica=5 settings.port=5433 bootstrap.user=postgres bootstrap.window=soon fullnameOverride=1st tls.verify=true \
+	for value in replicas=1 pooler.settings.auth_file=x persistence.wal.sizes=1Gi replica=5 settings.port=5433 bootstrap.user=postgres bootstrap.window=soon fullnameOverride=1st tls.verify=true \
 		backup.schedule.weekly=x updateStrategy=Never; do
 		! helm template pg $chart --set $value >/dev/null || fail "the chart accepts $value"
 	done
@@ -133,20 +212,57 @@ step_lint()
 schema='bootstrap.scripts.schema\.sql=SET ROLE app; CREATE TABLE written (id bigint PRIMARY KEY)'
 start_cluster() { kubectl get --raw /readyz 2>/dev/null || /sources/test/deploy/kubernetes_cluster.sh; }
 
-# Tests an upgrade from the chart of release 1.4.  Both charts use the current image.
-step_from_1_4()
+# upgrade_from RELEASE [IMAGE_TAG]: tests an upgrade from an older chart.
+upgrade_from()
 {
 	release=old writer=old-writer
 	start_cluster
-	helm install old "$LAB/release-1.4/$chart" --set "$schema" --set "image.tag=${IMAGE##*:}"
+	helm install old "$LAB/release-$1/$chart" --set "$schema" --set "${2:+image.tag=$2,}settings.work_mem=7MB"
 	start_writer
 	verify 3
 	before=$(kubectl get secret old -o 'jsonpath={.metadata.uid}{.data}')
 	upgrade --dry-run=server >/dev/null
-	eval "$(block reset-then-reuse | sed 's/ pg / old /')"
-	await_rollout
-	verify 3
+	upgrade --dry-run=server --set $all_options >/dev/null
+	survive "upgrade from $1" follow reset-then-reuse
 	expect 'the Secret' "$(kubectl get secret old -o 'jsonpath={.metadata.uid}{.data}')" "$before"
+	expect 'work_mem' "$(sql old-0 'SHOW work_mem')" 7MB
+	in_pod old-0 pg_quorum check
+	kubectl delete pod $writer
+	remove_release
+}
+
+# Release 2.0 rejects members of 1.4, so that chart gets the current image.
+step_from_1_4() { upgrade_from 1.4 "${IMAGE##*:}"; }
+step_from_1_9() { upgrade_from 1.9; }
+
+has_wal_volumes()
+{
+	for pod in $(names pods); do
+		expect "the WAL of $pod" "$(in_pod "$pod" readlink /var/lib/postgresql/data/pgdata/pg_wal)" /var/lib/postgresql/wal/pg_wal
+	done
+}
+
+# Tests a new release with a witness, poolers, WAL volumes and the user's certificate.
+step_all_options()
+{
+	release=all writer=all-writer
+	start_cluster
+	issue_certificate tls 'DNS:*.all-members,DNS:all-pooler.default.svc'
+	kubectl create secret generic all-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
+	helm install all $chart --set "$schema" --set $all_options,tls.existingSecret=all-tls,podAntiAffinity=required
+	start_writer pooled
+	verify 3
+	has_wal_volumes
+	in_pod all-0 pg_quorum check
+	kubectl exec -i $writer -- sh -c 'cat >/tmp/ca.crt' <ca.crt
+	in_pod $writer psql -X "$(printed_url pooled)&sslmode=verify-full&sslrootcert=/tmp/ca.crt" -c 'SELECT 1'
+
+	issue_certificate tls 'DNS:*.all-members,DNS:all-pooler.default.svc'
+	kubectl create secret generic all-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt --dry-run=client -o yaml |
+		kubectl apply -f -
+	survive 'rollout behind the poolers' without_errors roll_out --set settings.work_mem=5MB
+	wait_until 180 'the poolers present the renewed certificate' presents_certificate \
+		"$(kubectl get service all-pooler -o 'jsonpath={.spec.clusterIP}')" tls.crt
 	kubectl delete pod $writer
 	remove_release
 }
@@ -160,12 +276,12 @@ step_install()
 
 	set -- --set bootstrap.window=4m,metrics.podAnnotations=true,settings.track_commit_timestamp=on --set "$schema"
 	since=$(now_ms)
-	eval "$(block 'helm install pg ')" '"$@"'
+	eval "$(block 'helm install pg ' | head -n 1)" '"$@"'
 	start_writer
 	figure 'from "helm install" to the first write' $(($(acknowledged | head -n 1 | cut -d' ' -f1) - since))
 	verify 3
 	expect 'restarts of containers' "$(pods -o 'jsonpath={.items[*].status.containerStatuses[0].restartCount}')" '0 0 0'
-	follow 'pg_quorum status'
+	eval "$(block 'helm install pg ' | tail -n +2)"
 	follow LEADER=
 	expect 'the leader' "$LEADER" "$(leader)"
 	[ "$(kubectl logs pg-0 | grep -c 'request is in progress')" -lt 10 ] || fail 'the joining members have flooded the log'
@@ -213,21 +329,25 @@ step_delete_all()
 
 step_rolling_update()
 {
+	# shellcheck disable=SC2016
+	text='$$ $(POD_NAME) $1'
 	since=$(now_ms) connections=$(($(sql pg-0 'SHOW max_connections') + 10))
-	eval "$(block 'settings.shared_buffers' | sed 's/=2GB/=64MB/')" --set settings.max_connections=$connections
+	eval "$(block 'settings.shared_buffers' | sed 's/=2GB/=64MB/')" --set settings.max_connections=$connections '--set-literal "settings.shop.text=$text"'
 	await_rollout
 	figure 'duration of the update' $(($(now_ms) - since))
 	verify 3
 	for pod in pg-0 pg-1 pg-2; do expect "max_connections of $pod" "$(sql $pod 'SHOW max_connections')" $connections; done
+	expect 'a setting with dollar signs' "$(sql pg-0 'SHOW shop.text')" "$text"
 	report_pause 1000
 }
 
-# refused COMMAND...: checks that the Helm command fails because pg-0 is down, and restarts no pod.
+# refused POD COMMAND...: checks that the Helm command fails because the pod is down, and restarts no pod.
 refused()
 {
-	ids=$(pod_ids)
-	! "$@" || fail "\"$*\" has succeeded while pg-0 is down"
-	has_logged pg-rollout-check 'not ready: pg-0'
+	ids=$(pod_ids) down=$1
+	shift
+	! "$@" || fail "\"$*\" has succeeded while $down is down"
+	has_logged pg-rollout-check "not ready: $down"
 	expect "pods after \"$*\"" "$(pod_ids)" "$ids"
 }
 
@@ -238,14 +358,13 @@ deployed_revision() { helm history pg -o json | jq 'map(select(.status == "deplo
 step_pod_down()
 {
 	since=$(now_ms) original=$(deployed_revision)
-	upgrade --set settings.work_mem=5MB
-	await_rollout
-	follow 'repair={'
+	roll_out --set settings.work_mem=5MB
+	REPAIR='["pg-0"]' follow repair=
 	wait_until 120 'pg-0 runs for repairs' has_logged pg-0 'PostgreSQL is not started'
 	# shellcheck disable=SC2016
 	in_pod pg-0 sh -ec 'pg_controldata | grep "state: *shut down"; cd "$PGDATA/.."; mv pgdata old; cp -a old pgdata; rm -r old'
-	refused upgrade --set settings.work_mem=6MB
-	refused helm rollback pg "$original"
+	refused pg-0 upgrade --set settings.work_mem=6MB
+	refused pg-0 helm rollback pg "$original"
 	helm rollback pg "$(deployed_revision)"
 	upgrade --set settings.work_mem=6MB,updateStrategy=OnDelete
 	expect 'pods after a change with OnDelete' "$(pod_ids)" "$ids"
@@ -253,9 +372,9 @@ step_pod_down()
 	wait_until 60 'the client writes' has_written_since "$(now_ms)"
 	report_pause 5000
 
-	follow 'repair=[]'
+	REPAIR='[]' follow repair=
 	wait_until 120 'pg-0 accepts connections' in_pod pg-0 pg_isready
-	follow 'pg_quorum rejoin'
+	in_pod pg-0 pg_quorum rejoin
 	verify 3
 	expect 'work_mem of the new pod' "$(sql pg-0 'SHOW work_mem')" 6MB
 
@@ -277,33 +396,96 @@ step_lose_claim()
 	report_pause
 }
 
-# scale_down FILTER...: runs the manual's commands for removing members, after piping them through FILTER.
-scale_down()
+# scale REPLICAS [POD...]: runs the manual's commands for scaling.
+scale()
 {
-	eval "$(block 'pg_quorum remove' | "$@")"
-	wait_until 120 'only three pods remain' has_three_pods
-	verify 3
+	count=$1
+	shift
+	REPLICAS=$count PODS=$* follow 'pg_quorum remove'
 }
-
-has_three_pods() { [ "$(pods -o name | wc -l)" = 3 ]; }
 
 step_scale()
 {
 	since=$(now_ms) addresses=$(pod_addresses)
-	follow replicas=5
+	scale 5
 	verify 5
-	scale_down grep -v 'delete pvc'
+	REPLICAS=3 PODS='pg-4 pg-3' eval "$(block 'pg_quorum remove' | grep -v 'delete pvc')"
+	kubectl wait --for=delete pod/pg-3 pod/pg-4 --timeout=120s
+	verify 3
 
 	# Scale up again.  pg-3 gets a new volume.  pg-4 keeps that of a removed member, and must report the
 	# removal.
 	kubectl delete pvc data-pg-3
-	upgrade --set replicas=5
+	scale 5
 	wait_until 180 'pg-4 reports that it was removed' has_logged pg-4 'removed'
 	lose_claims pg-4
 	verify 5
-	scale_down cat
+	scale 3 pg-4 pg-3
+	verify 3
 	expect 'addresses of the first three pods' "$(pod_addresses)" "$addresses"
 	report_pause
+}
+
+has_budget() { [ "$(kubectl get pdb pg -o 'jsonpath={.status.expectedPods} {.status.disruptionsAllowed}')" = "$1" ]; }
+
+# Changes the release to two database pods and a witness, and back.
+step_witness()
+{
+	survive 'change to a witness' scale 2 pg-2
+	in_pod pg-0 pg_quorum check
+	# shellcheck disable=SC2016
+	in_pod pg-0 sh -c 'cat /etc/pg_quorum/cluster-secret; echo; grep -oE "[0-9a-f]{32,}" "$PGDATA/pgsql_tmp.quorum/secret"' >"$state/secrets"
+	kubectl exec -i pg-witness-0 -- sh -c 'test ! -e /etc/pg_quorum && { grep -rFf - /var/lib/postgresql /tmp; [ $? = 1 ]; }' <"$state/secrets"
+	for _ in 1 2 3 4 5 6 7 8 9 10; do in_pod writer psql -X "$(printed_url writes)" -c ''; done
+	wait_until 60 'the disruption budget counts the witness' has_budget '3 1'
+
+	survive_faults pg-witness-0
+	survive 'loss of the volume of the witness' lose_claims pg-witness-0
+	survive 'rollout with a witness' roll_out --set settings.maintenance_work_mem=65MB
+
+	kubectl scale statefulset pg-witness --replicas=0
+	kubectl wait --for=delete pod/pg-witness-0 --timeout=120s
+	refused pg-witness-0 upgrade --set settings.maintenance_work_mem=66MB
+	kubectl scale statefulset pg-witness --replicas=1
+	verify 3
+	survive 'change to three pods' scale 3 pg-witness-0
+}
+
+logs_in() { in_pod writer psql -X "$(printed_url pooled)&$1" -c 'SELECT 1'; }
+is_rejected() { logs_in "$1" 2>&1 | grep -E "${2:-authentication failed}"; }
+has_pool_size() { in_pod pg-pooler-0 psql -XAt -h /tmp -p 6432 pgbouncer pgbouncer -c 'SHOW CONFIG' | grep "^default_pool_size|$1|"; }
+
+# Adds the poolers to the release, and removes them again.
+step_pooler()
+{
+	roll_out --set pooler.enabled=true
+	verify 3
+	redirect_writer pooled
+	in_pod pg-0 pg_quorum check
+
+	is_rejected sslmode=disable 'SSL required'
+	is_rejected password=wrong
+	is_rejected "user=postgres&password=$(secret superuser-password)"
+	is_rejected dbname=pgbouncer 'not allowed'
+	in_pod "$(leader)" psql -X -c "CREATE ROLE shop LOGIN PASSWORD 'first'" -c 'CREATE DATABASE shop' \
+		-c 'REVOKE CONNECT ON DATABASE app FROM PUBLIC'
+	wait_until 30 'a new role logs in to a new database' logs_in 'user=shop&password=first&dbname=shop'
+	sql "$(leader)" "ALTER ROLE shop PASSWORD 'second'"
+	wait_until 30 'the old password is rejected' is_rejected 'user=shop&password=first&dbname=shop'
+	wait_until 30 'the new password is accepted' logs_in 'user=shop&password=second&dbname=shop'
+
+	survive 'switchover behind the poolers' without_errors in_pod pg-0 pg_quorum switchover
+	# With pg-2 as the leader, the rollout needs at least two switchovers.
+	[ "$(leader)" = pg-2 ] || in_pod pg-0 pg_quorum switchover --to=pg-2
+	survive 'rollout of another image behind the poolers' without_errors \
+		roll_out --set image.tag=2.0-pg15-2,pooler.settings.default_pool_size=15
+	wait_until 120 'pgbouncer has reloaded its settings' has_pool_size 15
+	survive_faults pg-pooler-0 pg-pooler-1
+
+	redirect_writer writes
+	roll_out --set "pooler.enabled=false,image.tag=${IMAGE##*:}"
+	verify 3
+	expect 'quorum.pgbouncer' "$(sql pg-0 'SHOW quorum.pgbouncer')" ''
 }
 
 step_keep_secret()
@@ -357,9 +539,9 @@ step_access()
 	eval "$(block cluster-secret= | sed 's/--from-literal=create-before.*//')"
 	follow LEADER=
 	# Without a terminal, psql reads the passwords from standard input.
-	for key in app app superuser superuser; do secret $key-password "$SECRET"; echo; done | follow 'password app'
-	redirect_writer "$SECRET"
-	follow 'pg-0 -- pg_quorum rotate'
+	for key in app app superuser superuser; do secret $key-password "$SECRET"; echo; done | eval "$(block 'password app' | head -n 1)"
+	redirect_writer writes "$SECRET"
+	eval "$(block 'password app' | tail -n +2)"
 	verify 3
 	! in_pod writer psql -X "$old_url" -c '' || fail 'the old password is accepted'
 	for pod in pg-0 pg-1 pg-2; do in_pod $pod pg_quorum check | grep '^ok  *the cluster uses the secret'; done
@@ -393,8 +575,7 @@ step_extension()
 {
 	follow image.tag=2.0-pg15-2
 	verify 3
-	follow LEADER=
-	follow 'CREATE EXTENSION'
+	sql "$(leader)" 'CREATE EXTENSION hypopg'
 	for pod in pg-0 pg-1 pg-2; do wait_until 30 "$pod loads the extension" sql $pod 'SELECT hypopg_reset()'; done
 }
 
@@ -471,18 +652,49 @@ claims() { kubectl get pvc -l app.kubernetes.io/instance=pg -o "jsonpath={.items
 step_volumes()
 {
 	ids=$(pod_ids)
+	VALUE=persistence.size=20Gi follow cascade=orphan
 	follow 'patch pvc'
 	verify 3
 	expect 'sizes of the claims' "$(claims resources.requests.storage)" '20Gi 20Gi 20Gi'
-	follow persistence.storageClass
+	VALUE=persistence.storageClass=fast follow cascade=orphan
 	verify 3
 	expect 'pods after the StatefulSet was replaced' "$(pod_ids)" "$ids"
-	for POD in pg-0 pg-1 pg-2; do
-		export POD
-		follow 'delete pvc "data-'
-		verify 3
-	done
+	for pod_name in pg-0 pg-1 pg-2; do replace_volumes $pod_name; done
 	expect 'classes of the claims' "$(claims storageClassName)" 'fast fast fast'
+}
+
+replace_volumes() { POD=$1 follow 'delete pvc "data-$POD'; verify 3; }
+
+# lose_claim NAME POD: deletes one of the pod's two claims.
+lose_claim()
+{
+	kubectl delete pvc "$1-$2" --wait=false
+	kubectl delete pod "$2"
+}
+
+lose_wal()
+{
+	lose_claim wal "$1"
+	wait_until 180 "$1 waits for its WAL" has_logged "$1" 'waiting for the WAL directory'
+	wait_until 60 'the client writes' has_written_since "$(now_ms)"
+	replace_volumes "$1"
+}
+
+# Adds WAL volumes to the release, and tests the loss of only one of the leader's two volumes.
+step_wal_volume()
+{
+	VALUE=persistence.wal.size=1Gi follow cascade=orphan
+	await_rollout
+	verify 3
+	for pod_name in pg-0 pg-1 pg-2; do replace_volumes $pod_name; done
+	has_wal_volumes
+	survive_faults
+
+	victim=$(leader)
+	survive "loss of the leader's data volume" lose_claim data "$victim"
+	in_pod "$victim" sh -c 'ls /var/lib/postgresql/wal/pg_wal.before-join/0* && rm -r /var/lib/postgresql/wal/pg_wal.before-join'
+	survive "loss of the leader's WAL volume" lose_wal "$(leader)"
+	has_wal_volumes
 }
 
 # Tests a major upgrade.  The client moves to another Helm release, so only "lose_all_claims" can follow this
@@ -494,10 +706,10 @@ step_major_upgrade()
 	follow 'pg_dump -Fc'
 	release=pg17
 	note_identifier
-	redirect_writer
+	redirect_writer writes
 	verify 3
 	expect 'the major release' "$(sql pg17-0 "SELECT current_setting('server_version_num')::int / 10000")" 17
-	(release=pg && redirect_writer)
+	(release=pg && redirect_writer writes)
 	remove_release
 }
 
@@ -515,17 +727,18 @@ step_lose_all_claims()
 	for pod in pg-0 pg-1 pg-2; do
 		wait_until 120 "$pod runs without data" in_pod $pod sh -c 'test ! -e "$PGDATA/PG_VERSION"'
 	done
-	expect 'ready pods' "$(ready_pods)" 0
+	expect 'ready pods' "$(count_ready pods)" 0
 	! has_written_since "$since" || fail 'the client has written to a new cluster'
 
 	helm uninstall pg
 	follow 'kubectl delete secret'
+	expect 'what remains' "$(kubectl get secret,pvc -o name | grep -E '/(pg|(data|wal)-pg-.*)$')" ''
 }
 
 # shellcheck disable=SC2086
 [ $# -gt 0 ] || set -- $all_steps
 case " $* " in
-	' lint ' | ' from_1_4 ' | *' install '*) ;;
+	' lint ' | ' from_1_4 ' | ' from_1_9 ' | ' all_options ' | *' install '*) ;;
 	*) [ -e "$state/pg.identifier" ] || set -- install "$@" ;;
 esac
 run_steps "$@"

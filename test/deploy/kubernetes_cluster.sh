@@ -82,7 +82,7 @@ start_control_plane()
 	}
 	END
 	daemon coredns coredns -conf "$state/Corefile"
-	make_volumes standard 40 true
+	make_volumes standard 80 true
 	make_volumes fast 20 false
 }
 

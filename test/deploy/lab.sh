@@ -7,7 +7,7 @@
 #   test SCRIPT [STEP...]   install, image, start, run the script of this directory, stop; KEEP=1 leaves the lab running
 #   install                 installs what is missing below $LAB, from the machine's Debian mirror and conda-forge
 #   image                   builds control/container/Dockerfile, with a cache of its layers and of the compiler
-#   variants                builds the images of docs/kubernetes.md, and extracts the chart of release 1.4
+#   variants                builds the images of docs/kubernetes.md and of release 1.9, and extracts the older charts
 #   start, stop             stop ends every process of the lab, and removes its control groups and volumes
 #   run COMMAND...          runs a command in the started lab, such as kubectl or podman
 #
@@ -18,7 +18,7 @@ set -eu
 sources=$(cd "$(dirname "$0")/../.." && pwd)
 . "$sources/test/deploy/lab_common.sh"
 root=$LAB/tools
-release_1_4=950ded31
+release_1_4=950ded31 release_1_9=080c9ee5
 
 packages='buildah catatonit ccache conntrack containerd containernetworking-plugins aardvark-dns iproute2 iptables jq netavark
 	openssl podman postgresql-client procps runc'
@@ -117,7 +117,7 @@ docker()
 	echo "$id" >"$archive.id"
 }
 
-# build_image SUITE TEXT: runs the block of docs/kubernetes.md that contains the text.
+# build_image SUITE TEXT [SOURCES]: runs the block of docs/kubernetes.md that contains the text.
 build_image()
 {
 	export BUILDAH_ISOLATION=chroot BUILDAH_FORMAT=docker REGISTRY="${IMAGE%/*}"
@@ -138,7 +138,7 @@ build_image()
 		buildah commit --rm "$container" localhost/pause:1
 	fi
 	docker push localhost/pause:1
-	cd /sources
+	cd "${3:-/sources}"
 	eval "$(test/deploy/pages/block.sh kubernetes.md "$2")"
 }
 
@@ -146,6 +146,8 @@ build_variants()
 {
 	install_base trixie
 	git -C "$sources" archive --prefix=release-1.4/ $release_1_4 control/helm | tar -x -C "$LAB"
+	git -C "$sources" archive --prefix=release-1.9/ $release_1_9 | tar -x -C "$LAB"
+	online /sources/test/deploy/lab.sh _build bookworm 'pg15" .' /lab/release-1.9
 	online /sources/test/deploy/lab.sh _build bookworm '2.0-pg15-2"'
 	online /sources/test/deploy/lab.sh _build trixie 'PG_MAJOR='
 }

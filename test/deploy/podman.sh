@@ -86,7 +86,6 @@ step_commands()
 	refused 'cannot both be set' --env POSTGRES_PASSWORD=a --env POSTGRES_PASSWORD_FILE=/etc/hostname $IMAGE
 	refused 'only settings' --env PG_QUORUM_MEMBERS=a --env PG_QUORUM_SECRET_FILE=/none $IMAGE postgres -N 10
 	refused '/none' --hostname a --env PG_QUORUM_MEMBERS=a --env PG_QUORUM_SECRET_FILE=/none $IMAGE
-	refused 'WALDIR is not supported' --env POSTGRES_INITDB_WALDIR=/wal $IMAGE
 	refused 'does not use PGPORT' --env PGPORT=5433 $IMAGE
 	refused 'config_file cannot be changed' --hostname a --env PG_QUORUM_MEMBERS=a --env PG_QUORUM_SECRET_FILE=/none $IMAGE -c config_file=/a.conf
 	mkdir -p "$state/other-image"
@@ -108,6 +107,7 @@ step_conventions()
 	password="it's \$ecret\\"
 	printf '%s\n' "$password" >"$state/password"
 	set -- --env POSTGRES_USER=Admin --env POSTGRES_PASSWORD_FILE=/password --env POSTGRES_DB='my shop' \
+		--env POSTGRES_INITDB_WALDIR=/var/lib/postgresql/data/wal \
 		--env POSTGRES_INITDB_ARGS="--locale='C' --encoding UTF8" --volume "$state/password:/password:ro" \
 		--volume "$state/scripts:/docker-entrypoint-initdb.d:ro" $IMAGE -c max_connections=123 --work-mem='5 MB'
 	member one one,two --user 12345:0 "$@"
@@ -119,6 +119,7 @@ step_conventions()
 	for name in one two; do
 		expect "scripts and settings on $name" \
 			"$(podman exec --env PGPASSWORD="$password" one psql -XAt -h $name -U Admin -d 'my shop' -c "$query")" 'sql gz sh|123|5MB|C'
+		expect "the WAL of $name" "$(podman exec $name readlink /var/lib/postgresql/data/pgdata/pg_wal)" /var/lib/postgresql/data/wal
 		wait_until 60 "$name reports a leader" has_leader $name
 	done
 	! podman exec --env PGPASSWORD=wrong one psql -X -h two -U Admin -d postgres -c '' || fail 'a wrong password is accepted'

@@ -1,6 +1,7 @@
 # docs/kubernetes.md describes the installation and the operations.
 
-# The number of members.  Before you reduce it, remove the highest members with "pg_quorum remove".
+# The number of database pods.  With 2, a witness pod is the third voter.  Before a change deletes a pod, remove its member
+# with "pg_quorum remove".
 replicas: 3
 
 # The name of the StatefulSet and of the Service for writes.  Default: the name of the release.
@@ -60,6 +61,23 @@ persistence:
   size: 10Gi
   # null selects the default storage class.
   storageClass: null
+  wal:
+    # With a size such as 4Gi, each database pod has a second volume, for pg_wal.
+    size: ""
+    # null selects the storage class of the data.
+    storageClass: null
+
+# pgbouncer in transaction mode.  Its clients wait during a switchover or a rollout.
+pooler:
+  enabled: false
+  replicas: 2
+  # Settings of pgbouncer, such as "default_pool_size: 40".  The pods reload them.
+  settings: {}
+  # For each of a pod's two containers, pgbouncer and HAProxy.
+  resources:
+    requests:
+      cpu: 50m
+      memory: 32Mi
 
 resources:
   requests:
@@ -71,6 +89,9 @@ service:
     type: ClusterIP
     annotations: {}
   read:
+    type: ClusterIP
+    annotations: {}
+  pooler:
     type: ClusterIP
     annotations: {}
 

@@ -5,7 +5,9 @@
 # usage: rollout-check.sh CHECKSUM
 # The environment describes the deployed revision.  If the new one has the same checksum, no pod will restart.
 [ "$1" != "${PG_QUORUM_ROLLOUT:-}" ] || exit 0
-members=${PG_QUORUM_MEMBERS:-}
+
+# A rollout does not restart the witness, but needs its vote.
+members=${PG_QUORUM_WITNESS:-},${PG_QUORUM_MEMBERS:-}
 
 # is_ready HOST MODE: in mode "write", a standby need not have replayed the WAL that it has received.
 is_ready()

@@ -11,6 +11,20 @@
 {{ default (include "pg-quorum.name" .) .Values.existingSecret }}
 {{- end }}
 
+{{/* The host name of the witness, or nothing. */}}
+{{- define "pg-quorum.witnessHost" -}}
+{{- if eq (int .Values.replicas) 2 }}{{ include "pg-quorum.name" . }}-witness-0.{{ include "pg-quorum.name" . }}-members{{ end }}
+{{- end }}
+
+{{/* The host names of the poolers, with spaces, or nothing. */}}
+{{- define "pg-quorum.poolerHosts" -}}
+{{- $name := include "pg-quorum.name" . }}
+{{- $pooler := default (dict) .Values.pooler }}
+{{- range $pooler.enabled | default false | ternary (default 2 $pooler.replicas) 0 | int | until }}
+{{- if . }} {{ end }}{{ $name }}-pooler-{{ . }}.{{ $name }}-poolers
+{{- end }}
+{{- end }}
+
 {{- define "pg-quorum.selectorLabels" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -23,7 +37,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end }}
 
-{{/* The parts of a pod specification that the members share with the pods of jobs. */}}
+{{/* The parts of a pod specification that all pods share. */}}
 {{- define "pg-quorum.podSpec" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -37,6 +51,63 @@ securityContext:
 {{- end }}
 {{- end }}
 
+{{/* The labels and annotations of a database pod or the witness.  Arguments: the context, and the selector. */}}
+{{- define "pg-quorum.memberMetadata" -}}
+{{- $values := (first .).Values }}
+{{- $annotations := deepCopy $values.podAnnotations }}
+{{- if $values.metrics.podAnnotations }}
+{{- $annotations = merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "8008") }}
+{{- end -}}
+labels:
+  {{- toYaml (merge (dict) (last .) $values.podLabels) | nindent 2 }}
+{{- with $annotations }}
+annotations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* Spreads pods over the nodes.  Arguments: the context, and the labels of those pods. */}}
+{{- define "pg-quorum.placement" -}}
+{{- $values := (first .).Values -}}
+affinity:
+  podAntiAffinity:
+    {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (last .)) }}
+    {{- if eq $values.podAntiAffinity "required" }}
+    requiredDuringSchedulingIgnoredDuringExecution:
+      {{- toYaml (list $term) | nindent 6 }}
+    {{- else }}
+    preferredDuringSchedulingIgnoredDuringExecution:
+      {{- toYaml (list (dict "weight" 100 "podAffinityTerm" $term)) | nindent 6 }}
+    {{- end }}
+{{- with $values.topologySpreadConstraints }}
+topologySpreadConstraints:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* A volume claim template.  Arguments: its name, its size, and the values that have its storageClass. */}}
+{{- define "pg-quorum.claim" -}}
+- apiVersion: v1
+  kind: PersistentVolumeClaim
+  metadata:
+    name: {{ first . }}
+  spec:
+    accessModes: [ReadWriteOnce]
+    {{- if kindIs "string" (last .).storageClass }}
+    storageClassName: {{ (last .).storageClass | quote }}
+    {{- end }}
+    resources:
+      requests: {storage: {{ index . 1 | quote }}}
+{{- end }}
+
+{{- define "pg-quorum.createBefore" -}}
+{{- if ne .Values.bootstrap.window "0s" -}}
+- name: PG_QUORUM_CREATE_BEFORE
+  valueFrom:
+    secretKeyRef: {name: {{ include "pg-quorum.secretName" . | quote }}, key: create-before, optional: true}
+{{- end }}
+{{- end }}
+
 {{- define "pg-quorum.container" -}}
 image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -46,8 +117,8 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{/* The container of a job, which runs a shell script and psql.  A namespace with a quota requires its resources. */}}
-{{- define "pg-quorum.jobContainer" -}}
+{{/* A container that runs a shell script or the witness.  A namespace with a quota requires its resources. */}}
+{{- define "pg-quorum.smallContainer" -}}
 {{ include "pg-quorum.container" . }}
 resources:
   requests: {cpu: 10m, memory: 32Mi}

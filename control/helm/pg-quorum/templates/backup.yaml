@@ -22,7 +22,7 @@ spec:
           restartPolicy: Never
           containers:
             - name: backup
-              {{- include "pg-quorum.jobContainer" $ | nindent 14 }}
+              {{- include "pg-quorum.smallContainer" $ | nindent 14 }}
               args: [bash, -c, {{ $.Files.Get "files/backup.sh" | quote }}, backup, {{ $type }}]
               env:
                 - name: PGPASSWORD

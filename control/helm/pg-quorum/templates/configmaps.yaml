@@ -15,6 +15,7 @@ metadata:
 data:
   PG_QUORUM_ROLLOUT: {{ include "pg-quorum.rolloutChecksum" . | quote }}
   PG_QUORUM_MEMBERS: {{ join "," $members }}
+  PG_QUORUM_WITNESS: {{ include "pg-quorum.witnessHost" . | quote }}
   PG_QUORUM_REPAIR: {{ join "," .Values.repair | quote }}
 {{- with .Values.bootstrap.scripts }}
 ---

@@ -16,6 +16,6 @@ spec:
   restartPolicy: Never
   containers:
     - name: check
-      {{- include "pg-quorum.jobContainer" . | nindent 6 }}
+      {{- include "pg-quorum.smallContainer" . | nindent 6 }}
       args: [bash, -c, {{ .Files.Get "files/rollout-check.sh" | quote }}, check, {{ include "pg-quorum.rolloutChecksum" . | quote }}]
 {{- end }}

@@ -19,7 +19,7 @@ spec:
 {{- range $suffix, $service := dict "" .Values.service.write "-read" .Values.service.read }}
 ---
 # Selects every ready member.  The member forwards the session according to quorum.connect_to, so no label has to follow
-# the leader.
+# the leader.  The witness is left out, because it has no port named "postgresql".
 apiVersion: v1
 kind: Service
 metadata:

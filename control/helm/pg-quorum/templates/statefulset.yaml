@@ -1,37 +1,10 @@
 {{- $name := include "pg-quorum.name" . }}
 {{- $selector := include "pg-quorum.selectorLabels" . | fromYaml }}
-{{- $annotations := deepCopy .Values.podAnnotations }}
-{{- if .Values.metrics.podAnnotations }}
-{{- $annotations = merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "8008") }}
-{{- end }}
 {{- /* "helm upgrade --reuse-values" omits the defaults that an older chart did not have. */}}
 {{- $tls := default (dict) .Values.tls }}
 {{- $backup := default (dict) .Values.backup }}
-{{- $settings := dict }}
-{{- if $tls.existingSecret }}
-{{- $settings = merge $settings (dict "ssl_cert_file" "/etc/pg_quorum-tls/tls.crt" "ssl_key_file" "/etc/pg_quorum-tls/tls.key") }}
-{{- end }}
-{{- $verifying := "sslmode=verify-full sslrootcert=/etc/pg_quorum-tls/ca.crt" }}
-{{- $verify := $tls.verify }}
-{{- if and $tls.existingSecret (not (kindIs "bool" $verify)) }}
-{{- /* Running members that do not verify each other may still present other certificates. */}}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- $verify = or (not $running) (contains $verifying (toJson $running.spec)) }}
-{{- end }}
-{{- if $verify }}
-{{- $_ := required "tls.verify requires tls.existingSecret" $tls.existingSecret }}
-{{- $_ = set $settings "quorum.conninfo" $verifying }}
-{{- end }}
-{{- if and $backup.existingSecret (not $backup.restoreOnly) }}
-{{- $settings = merge $settings (dict "archive_mode" "on" "archive_command" "pgbackrest archive-push %p" "archive_timeout" "5min") }}
-{{- $_ := set $settings "quorum.restore_command" "pgbackrest archive-get %f %p" }}
-{{- end }}
-{{- range $setting, $value := .Values.settings }}
-{{- $_ := set $settings $setting $value }}
-{{- end }}
-{{- if $backup.restoreOnly }}
-{{- $_ := set $settings "archive_mode" "off" }}
-{{- end }}
+{{- $wal := default (dict) .Values.persistence.wal }}
+{{- $pooler := include "pg-quorum.poolerHosts" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -55,39 +28,20 @@ spec:
       {{- toYaml $selector | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- toYaml (merge (dict) $selector .Values.podLabels) | nindent 8 }}
-      {{- with $annotations }}
-      annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- include "pg-quorum.memberMetadata" (list . $selector) | nindent 6 }}
     spec:
       {{- include "pg-quorum.podSpec" . | nindent 6 }}
       # As process 1, the postmaster would inherit the orphans of "kubectl exec", and restart if one of them is killed.
       shareProcessNamespace: true
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      affinity:
-        podAntiAffinity:
-          {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" $selector) }}
-          {{- if eq .Values.podAntiAffinity "required" }}
-          requiredDuringSchedulingIgnoredDuringExecution:
-            {{- toYaml (list $term) | nindent 12 }}
-          {{- else }}
-          preferredDuringSchedulingIgnoredDuringExecution:
-            {{- toYaml (list (dict "weight" 100 "podAffinityTerm" $term)) | nindent 12 }}
-          {{- end }}
-      {{- with .Values.topologySpreadConstraints }}
-      topologySpreadConstraints:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- include "pg-quorum.placement" (list . $selector) | nindent 6 }}
       containers:
         - name: postgres
           {{- include "pg-quorum.container" . | nindent 10 }}
           args:
             - postgres
-            {{- range $setting, $value := $settings }}
-            {{- /* toJson keeps a large number out of exponential notation. */}}
-            - {{ printf "--%s=%s" $setting (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
+            {{- range $setting, $value := include "pg-quorum.settings" . | fromJson }}
+            - {{ include "pg-quorum.literal" (printf "--%s=%s" $setting $value) }}
             {{- end }}
           envFrom:
             - configMapRef: {name: {{ $name }}-members}
@@ -97,16 +51,15 @@ spec:
                 fieldRef: {fieldPath: metadata.name}
             - {name: PG_QUORUM_ADDRESS, value: "$(POD_NAME).{{ $name }}-members"}
             - {name: PG_QUORUM_SECRET_FILE, value: /etc/pg_quorum/cluster-secret}
-            {{- if ne .Values.bootstrap.window "0s" }}
-            - name: PG_QUORUM_CREATE_BEFORE
-              valueFrom:
-                secretKeyRef: {name: {{ include "pg-quorum.secretName" . | quote }}, key: create-before, optional: true}
-            {{- end }}
+            {{- include "pg-quorum.createBefore" . | nindent 12 }}
             - {name: PG_QUORUM_APP_USER, value: {{ .Values.bootstrap.user | quote }}}
             - {name: PG_QUORUM_APP_PASSWORD_FILE, value: /etc/pg_quorum/app-password}
             - {name: POSTGRES_PASSWORD_FILE, value: /etc/pg_quorum/superuser-password}
             - {name: POSTGRES_DB, value: {{ .Values.bootstrap.database | quote }}}
-            - {name: POSTGRES_INITDB_ARGS, value: {{ .Values.bootstrap.initdbArgs | quote }}}
+            - {name: POSTGRES_INITDB_ARGS, value: {{ include "pg-quorum.literal" (default "" .Values.bootstrap.initdbArgs) }}}
+            {{- if $wal.size }}
+            - {name: POSTGRES_INITDB_WALDIR, value: /var/lib/postgresql/wal/pg_wal}
+            {{- end }}
             # The role for psql in "kubectl exec", whatever the user ID is.
             - {name: PGUSER, value: postgres}
             {{- if $backup.existingSecret }}
@@ -143,12 +96,29 @@ spec:
             failureThreshold: 5
           # The server keeps running until every node has removed the pod from the Services.
           lifecycle:
+            {{- if $pooler }}
+            postStart:
+              exec: {command: [bash, -c, {{ .Files.Get "files/pooler-password.sh" | quote }}]}
+            # Only a requested switchover pauses the poolers.  A standby that has just restarted may not be a successor yet.
+            preStop:
+              exec:
+                command:
+                  - bash
+                  - -c
+                  - >-
+                    while [ $SECONDS -lt 30 ] && [ "$(psql -XAtc 'SELECT quorum.is_leader()')" = t ]; do
+                    psql -Xc 'SELECT quorum.switchover()' || sleep 1; done; sleep 5
+            {{- else }}
             preStop:
               exec: {command: [sleep, "5"]}
+            {{- end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/postgresql/data}
+            {{- if $wal.size }}
+            - {name: wal, mountPath: /var/lib/postgresql/wal}
+            {{- end }}
             - {name: secret, mountPath: /etc/pg_quorum, readOnly: true}
             - {name: socket, mountPath: /run/postgresql}
             - {name: tmp, mountPath: /tmp}
@@ -185,14 +155,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
-    - apiVersion: v1
-      kind: PersistentVolumeClaim
-      metadata:
-        name: data
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- if kindIs "string" .Values.persistence.storageClass }}
-        storageClassName: {{ .Values.persistence.storageClass | quote }}
-        {{- end }}
-        resources:
-          requests: {storage: {{ .Values.persistence.size | quote }}}
+    {{- include "pg-quorum.claim" (list "data" .Values.persistence.size .Values.persistence) | nindent 4 }}
+    {{- if $wal.size }}
+    {{- include "pg-quorum.claim" (list "wal" $wal.size (kindIs "string" $wal.storageClass | ternary $wal .Values.persistence)) | nindent 4 }}
+    {{- end }}
