@@ -2,6 +2,8 @@
 # while a client writes.  The cluster has an absent voter, a witness and a delayed standby.
 
 use QuorumTest;
+use Cwd qw(realpath);
+use File::Spec;
 use QuorumByCommand qw(:DEFAULT command pg_ctl file_of);
 use QuorumStrict admit => ['local replication all peer'];
 use QuorumWriter;
@@ -238,5 +240,32 @@ like(
 	qr/^0 .*was not dropped and keeps its privileges, because it owns objects/s,
 	'a role that owns a table is kept');
 is($writer->missing(sub { ask(1, @_) }), '', '... and so is the table');
+
+# ---- the way to the local server, with the configuration of Patroni's sample -----------------
+
+my $superuser = $QuorumStrict::superuser;
+my $default_socket = (run_it('psql', '-Xw', '-p', $port{6}[0]))[2] =~ m{socket "(.*)/\.s\.} && -w $1 ? ", $1" : '';
+my $relative = File::Spec->abs2rel(realpath($sockets), realpath(directory(1)));
+kill_node(2);
+ask(1, "ALTER ROLE CURRENT_USER PASSWORD 'secret'; DROP OWNED BY quorum_replicator; DROP ROLE quorum_replicator");
+append_to_file(directory(1) . '/postgresql.auto.conf', "unix_socket_directories = '$relative$default_socket'\n");
+pg_ctl(1, 'restart');
+works('init finds a relative socket directory', command(@init));
+SKIP:
+{
+	skip 'the default socket directory is not writable', 1 if !$default_socket;
+	local $ENV{PGPORT} = $port{1}[0];
+	works('psql without -D stays on the default socket', command('psql', '-Xw', '-c', 'SELECT'));
+}
+
+my $rules = file_of(1, 'pg_hba.conf') =~ s/^local .*\n//mgr;
+truncate directory(1) . '/pg_hba.conf', 0;
+append_to_file(directory(1) . '/pg_hba.conf', "host all $superuser 127.0.0.1/32 scram-sha-256\n$rules");
+pg_ctl(1, 'reload');
+wait_until('the socket rejects the owner', sub { !defined ask(1, 'SELECT 1') });
+refused('a missing password is named', 'PGPASSWORD', uninstall(1, '--dry-run'));
+local $ENV{PGPASSWORD} = 'secret';
+works("without a local rule, $_->[0] uses TCP", command(@$_, '-D', directory(1)))
+  for [qw(init --yes)], ['token'], [qw(psql -Xw -c SELECT)], [qw(settings work_mem=5MB --yes)], [qw(uninstall --yes)];
 
 done_testing();

@@ -166,10 +166,13 @@ sub run_all_subcommands
 
 # ---- a new cluster -----------------------------------------------------------------------------
 
-($rc, $out, $err) =
-  run_it('pg_quorum', 'init', '--initdb', '--allow=127.0.0.1/32', place(1), @settings, "--token-file=$token",
-	"--http=127.0.0.1:$http{1}{http_port}",
-	'--set=archive_mode=on', "--set=archive_command=test ! -e $scratch/archive_fails");
+($rc, $out, $err) = run_it(
+	'pg_quorum', 'init',
+	'--initdb', '--allow=127.0.0.1/32',
+	place(1), @settings,
+	"--token-file=$token", "--http=127.0.0.1:$http{1}{http_port}",
+	'--set=archive_mode=on', '--set=quorum.backup_max_age=0',
+	"--set=archive_command=test ! -e $scratch/archive_fails");
 is($rc, 0, 'init') or BAIL_OUT($out . $err . log_of(1));
 for my $number (2, 3)
 {
@@ -323,6 +326,10 @@ follow_advice(
 	solved => sub { (on(1, 'status'))[0] == 0 });
 ask(3, $_) for "ALTER SYSTEM SET quorum.http_address = '127.0.0.1:$http{3}{http_port}'", 'SELECT pg_reload_conf()';
 wait_until_healthy();
+like(
+	join(' ', run_it('pg_quorum', 'status', '-D', directory(3) . '.before-join')),
+	qr/\A[1]  healthy: .*no server is running/s,
+	'without the local server, status fails even in a healthy cluster');
 
 # ---- a member that is cut off from the leader -----------------------------------------------
 
@@ -349,7 +356,17 @@ wait_until_healthy();
 is(last_handover(1), 'a switchover was requested', 'the history has the reason');
 
 pg_ctl(2, 'stop', '-m', 'fast');
-leader(2);
+my $successor = leader(2);
+like(
+	join(' ', on(2, 'status')),
+	qr/\A[1]  degraded: leader n$successor.*warning: no server is running in/s,
+	'status asks the other members if the local server is down, and says so');
+is((on(2, 'resume'))[0], 0, '... and so does a subcommand that needs the leader');
+like(join(' ', on(2, 'rejoin', '--yes')), qr/^[13] /, '... but not one that needs the local server');
+{
+	local $ENV{PGDATA} = directory(2);
+	like((run_it('pg_quorum', 'check'))[1], qr/^FAIL the server on this host is not running/m, 'PGDATA works like -D');
+}
 pg_ctl(2, 'start', '-o', '-c hot_standby=off');
 ($rc, $out) = on(2, 'status');
 like($out, qr/\A \w+: leader n[13]/, 'status asks the other members if the local server accepts no connections');

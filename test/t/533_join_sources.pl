@@ -132,8 +132,21 @@ follow_advice(
 	solved =>
 	  sub { (ask(3, 'SELECT membership, status FROM quorum.status, pg_stat_wal_receiver') // '') eq 'member|streaming' }
 );
-ask(1, q{SELECT quorum.remove_member('n3')});
+
+# ---- a replaced member that is still running ----
+
+like(run('replace', 'n3', (grep { !/^--name/ } place(5)), '--yes'), qr/^0 /, 'another server takes the name n3');
+like_eventually(
+	sub { (command_output('status', '-D', directory(3)))[1] },
+	qr/this member, n3, was removed.*^ n3 [^\n]* streams(?!.*removed)/ms,
+	'status on the old host does not blame the replacement');
+like(
+	join(' ', command_output('remove', 'n3', '--yes', '-D', directory(3))),
+	qr/^1 .*"n3" is now another member/s,
+	'... and remove does not remove it');
 kill_node(3);
+ask(1, q{SELECT quorum.remove_member('n3')});
+kill_node(5);
 
 # ---- files outside the data directory that include those inside it ----
 

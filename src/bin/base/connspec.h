@@ -26,6 +26,8 @@ typedef struct ConnSpec
 	bool		asked_password;
 	int			timeout_ms;
 	struct ConnSpec *fallback;	/* tried on servers that reject these parameters; NULL = none */
+	const char *directory;		/* with -D: that data directory */
+	bool		local_is_down;	/* no server runs there, so the hosts are those of all members */
 	const char *second_host;	/* with -D: another address of the local member; NULL = none */
 	char	   *databases;		/* further databases that may hold the extension, one per line; NULL
 								 * = none */

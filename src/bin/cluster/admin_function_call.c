@@ -53,9 +53,12 @@ admin_get_conn_with_execute_privilege(const Survey *survey, const Member *member
 
 	if (result != NULL && is_true(result_field(result, 0, "may")))
 		return member->endpoint->conn;
-	if (member->endpoint == &survey->endpoints.list[0] &&
-		connspec_add_fallback_socket_endpoint(spec, socket))
+	if (member->endpoint == &survey->endpoints.list[0] && spec->source == FROM_DIRECTORY &&
+		spec->fallback != NULL)
+	{
+		endpoints_add(socket, connspec_choose_local_host(spec, NULL), member->endpoint->port);
 		endpoints_connect_and_query_all(socket, spec->fallback, privilege_sql);
+	}
 	if (socket->count > 0 && owner->error == NULL &&
 		is_true(result_field(owner->results[0], 0, "may")))
 		return owner->conn;

@@ -21,6 +21,7 @@
 #include "bin/host/setup.h"
 #include "bin/base/os_user.h"
 #include "bin/base/token.h"
+#include "local_login.h"
 #include "shared/libpq_env.h"
 
 /* Return true for root, even while "pg_quorum hold" has another effective user ID. */
@@ -239,74 +240,29 @@ spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
 }
 
 /*
- * Return true if connecting as "role" through the Unix socket in "directory" fails for a reason
- * other than the password or a restart.
- *
- * Typically "local all all peer" rejects a role named differently from the operating system user,
- * although the role could log in over TCP.  Returns false if role is NULL, which means the user's
- * default role.
- */
-bool
-socket_rejects_role(const char *directory, const char *port, const char *role, const char *dbname)
-{
-	uid_t		effective = geteuid();
-	PGconn	   *conn;
-	bool		refuses;
-
-	/* "pg_quorum hold" will connect as root, whatever the effective user ID is now. */
-	if (role == NULL || seteuid(getuid()) != 0)
-		return false;
-	conn = connect_with("connect_timeout=3", "host", directory, "port", port, "user", role,
-						"dbname", dbname, NULL);
-
-	/* Only a verbose message has the SQLSTATE. */
-	if (PQstatus(conn) != CONNECTION_OK && !PQconnectionNeedsPassword(conn) &&
-		!PQconnectionUsedPassword(conn))
-	{
-		(void) PQsetErrorVerbosity(conn, PQERRORS_VERBOSE);
-		PQreset(conn);
-	}
-	if (seteuid(effective) != 0)
-		pg_fatal("could not restore the effective user ID: %m");
-	refuses = PQstatus(conn) != CONNECTION_OK && !PQconnectionNeedsPassword(conn) &&
-		!PQconnectionUsedPassword(conn) && strstr(PQerrorMessage(conn), ":  57P0") == NULL;
-	PQfinish(conn);
-	return refuses;
-}
-
-/*
  * Return the host at which to reach the local server over TCP: that of quorum.address, for which
  * the members' pg_hba.conf rules and the certificate were made.  Sets spec->second_host.
  *
- * If that address is not on this host, it may lead to another server, as in a copy of the data
- * directory.  We then use the server's listen address, unless the host name has to be verified.
+ * If that address is not on this host, we use the server's listen address, unless the host name has
+ * to be verified.
  */
 static char *
 spec_choose_tcp_host(ConnSpec *spec, const LocalServer *server)
 {
-	char	   *address = server_setting(server, "quorum.address");
-	char	   *listen_host = server_tcp_host(server->directory);
-	char	   *host;
-	int			quorum_port;
 	bool		is_own;
+	char	   *host = local_login_member_host(server, &is_own);
+	char	   *listen_host = server_tcp_host(server->directory);
 
-	if (address == NULL || !split_address(address, &host, &quorum_port))
-		return listen_host;
-	if (is_same_value(connspec_get_option(spec, "sslmode"), "verify-full"))
+	if (host != NULL && is_same_value(connspec_get_option(spec, "sslmode"), "verify-full"))
 		return host;
-	(void) source_address_for(host, &is_own);
 	if (is_own && strcmp(host, listen_host) != 0)
 		spec->second_host = listen_host;
 	return is_own ? host : listen_host;
 }
 
-/*
- * Return the TCP host name of the local server, for a role that its Unix socket rejects.  The role
- * connects as it would from another host: to the address that the members use, and with their
- * sslmode and sslrootcert, which are copied into the spec.
- */
-static char *
-spec_prepare_tcp_host(ConnSpec *spec, const LocalServer *server)
+/* Make the user's role verify the servers as the members do, with their sslmode and sslrootcert. */
+static void
+spec_use_member_tls_options(ConnSpec *spec, const LocalServer *server)
 {
 	char	   *conninfo = server_setting(server, "quorum.conninfo");
 	PQconninfoOption *options = conninfo != NULL ? PQconninfoParse(conninfo, NULL) : NULL;
@@ -318,7 +274,6 @@ spec_prepare_tcp_host(ConnSpec *spec, const LocalServer *server)
 			connspec_set_option(spec, o->keyword, resolve_option_path(server->directory, o));
 	}
 	PQconninfoFree(options);
-	return spec_choose_tcp_host(spec, server);
 }
 
 /* Set the database, also for the fallback. */
@@ -352,6 +307,15 @@ connspec_advance_to_next_database(ConnSpec *spec)
 static char *known_host;
 static char *known_port;
 
+static bool requires_local_server = false;
+
+/* Let this subcommand fail if the server named with -D is down, instead of using other members. */
+void
+spec_require_local_server(void)
+{
+	requires_local_server = true;
+}
+
 static bool
 uses_data_directory(const CommonOptions *common)
 {
@@ -374,8 +338,31 @@ may_be_restarting(const char *directory)
 }
 
 /*
+ * Return true if the command can use other members although no server runs in "directory", and warn
+ * about that once.
+ */
+static bool
+can_use_other_members(const char *directory)
+{
+	static bool warned = false;
+	char	   *hosts;
+	char	   *ports;
+
+	if (requires_local_server || read_member_addresses(directory, &hosts, &ports) < 2)
+		return false;
+	if (!warned)
+	{
+		pg_log_warning("no server is running in data directory \"%s\"", directory);
+		pg_log_warning_detail("The command connects to the members that this server has last known.");
+	}
+	warned = true;
+	return true;
+}
+
+/*
  * If the options select the server in a data directory, find its address.  Returns false, after
- * printing an error, if no server runs there or has run there during this command.
+ * printing an error, if no server runs there or has run there during this command, and the other
+ * members cannot be used instead.
  */
 bool
 spec_check_local_server(const CommonOptions *common)
@@ -393,6 +380,8 @@ spec_check_local_server(const CommonOptions *common)
 			return true;
 		if (!may_be_restarting(common->directory) || monotonic_ms() >= give_up_at || interrupted())
 		{
+			if (can_use_other_members(common->directory))
+				return true;
 			pg_log_error("no server is running in data directory \"%s\"", common->directory);
 			pg_log_error_hint("Start the server, or connect to another member with -h or --token.");
 			warn_if_down_with_full_disk(common->directory);
@@ -406,25 +395,23 @@ spec_check_local_server(const CommonOptions *common)
 }
 
 /*
- * Set up the connection parameters for the server that runs in the data directory given with -D.
- * Without -U we use the replication role over TCP if possible, with the Unix socket as a fallback
- * (spec->fallback).  Exits if no server runs there.
+ * Set up the connection parameters for the member in a data directory.  Without -U we use the
+ * replication role over TCP if possible, with the Unix socket as a fallback (spec->fallback).  If
+ * its server is down, the hosts are those of all members, beginning with its own.
  */
 static void
-spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
+spec_use_data_directory(ConnSpec *spec, const CommonOptions *common, const char *directory)
 {
-	LocalServer server = {.directory = common->directory};
+	LocalServer server = {.directory = directory};
 	bool		as_member;
-	char	   *host;
-	char	   *port;
+	char	   *host = known_host;
+	char	   *port = known_port;
 
-	if (!spec_check_local_server(common))
-		exit(EXIT_UNREACHABLE);
-	host = known_host;
-	port = known_port;
+	spec->source = FROM_DIRECTORY;
+	spec->directory = directory;
+	spec->local_is_down = known_host == NULL;
 	find_config_directory(&server);
-	connspec_set_option(spec, "port", port);
-	spec->databases = read_database_list(common->directory);
+	spec->databases = read_database_list(directory);
 
 	/* In a sandbox, settings, locks and grants must be in the same database with and without -D. */
 	if (options_select_sandbox(&(CommonOptions) {0}) && getenv("PGDATABASE") != NULL)
@@ -432,19 +419,27 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common)
 	as_member = common->username == NULL && spec_use_replication_role(spec, &server);
 	if (as_member || getenv("PGDATABASE") == NULL)
 		(void) connspec_advance_to_next_database(spec);
-	if (as_member)
+	if (spec->local_is_down)
+	{
+		(void) read_member_addresses(directory, &host, &port);
+		spec_use_member_tls_options(spec, &server);
+	}
+	else if (as_member)
 	{
 		spec->fallback =
 			connspec_create_from_options(&(CommonOptions) {.host = host, .port = port}, NULL);
 		connspec_set_option(spec->fallback, "dbname", connspec_get_option(spec, "dbname"));
 		host = spec_choose_tcp_host(spec, &server);
 	}
-	else if (socket_rejects_role(host, port, common->username,
-								 common->dbname != NULL ? common->dbname :
-								 connspec_get_option(spec, "dbname")))
-		host = spec_prepare_tcp_host(spec, &server);
+	else if (local_login_needs_tcp(directory, common->username, common->dbname != NULL ?
+								   common->dbname : connspec_get_option(spec, "dbname")))
+	{
+		spec_use_member_tls_options(spec, &server);
+		host = spec_choose_tcp_host(spec, &server);
+	}
 	connspec_set_option(spec, "host", host);
 	connspec_set_option(spec, "hostaddr", NULL);
+	connspec_set_option(spec, "port", port);
 }
 
 /*
@@ -495,6 +490,20 @@ connspec_add_replication_role_fallback(ConnSpec *spec, PGconn *conn)
 }
 
 /*
+ * Return the host at which "role", or by default the owner, logs in to the local server.  The spec
+ * must have been built from -D, and have a fallback.
+ */
+const char *
+connspec_choose_local_host(const ConnSpec *spec, const char *role)
+{
+	char	   *port;
+	const char *host =
+		local_login_host(spec->directory, role, connspec_get_option(spec->fallback, "dbname"), &port);
+
+	return host != NULL ? host : connspec_get_option(spec->fallback, "host");
+}
+
+/*
  * Add the local server's Unix socket to the endpoints, for use when the replication role cannot
  * connect.  Returns false unless the spec was built from -D and has such a fallback.
  */
@@ -508,20 +517,31 @@ connspec_add_fallback_socket_endpoint(const ConnSpec *spec, Endpoints *endpoints
 	return true;
 }
 
-/* Connect to the server in $PGDATA, on whatever port it uses, unless "directory" is NULL. */
+/*
+ * Connect to the server in $PGDATA, on whatever port it uses, unless "directory" is NULL.  If that
+ * server is down, do the same as with -D.
+ */
 static void
-spec_use_pgdata_env(ConnSpec *spec, const char *directory)
+spec_use_pgdata_env(ConnSpec *spec, const CommonOptions *common, const char *directory)
 {
 	char	   *host;
 	char	   *port;
 
-	if (directory == NULL || !server_address(directory, &host, &port))
+	if (directory == NULL)
 		return;
-	connspec_set_option(spec, "host", host);
-	connspec_set_option(spec, "port", port);
+	if (!server_is_running(directory) && known_host == NULL && can_use_other_members(directory))
+	{
+		spec_use_data_directory(spec, common, directory);
+		return;
+	}
 	spec->databases = read_database_list(directory);
 	if (getenv("PGDATABASE") == NULL)
 		(void) connspec_advance_to_next_database(spec);
+	host = local_login_host(directory, common->username, connspec_get_option(spec, "dbname"), &port);
+	if (host == NULL)
+		return;
+	connspec_set_option(spec, "host", host);
+	connspec_set_option(spec, "port", port);
 }
 
 /* Return true if the options leave the choice of server to the variables of a sandbox. */
@@ -661,13 +681,14 @@ connspec_create_from_options(const CommonOptions *common, Endpoints *endpoints)
 	}
 	else if (uses_data_directory(common))
 	{
-		spec->source = FROM_DIRECTORY;
-		spec_use_data_directory(spec, common);
+		if (!spec_check_local_server(common))
+			exit(EXIT_UNREACHABLE);
+		spec_use_data_directory(spec, common, common->directory);
 	}
 	else if (options_select_sandbox(common))
 		spec_use_sandbox(spec, common);
 	else if (common->directory == NULL)
-		spec_use_pgdata_env(spec, options_get_data_directory(common));
+		spec_use_pgdata_env(spec, common, options_get_data_directory(common));
 	if (is_conninfo)
 		spec_merge_conninfo(spec, common->dbname, true);
 	else if (common->dbname != NULL)

@@ -18,8 +18,7 @@ find_in_reported_reasons(const Survey *survey, const Member *member, const char 
 {
 	for (int i = 0; i < survey->count; i++)
 	{
-		const char *reason = endpoint_members_field(survey->members[i].endpoint, member->name,
-													"reason");
+		const char *reason = endpoint_members_field(survey->members[i].endpoint, member, "reason");
 		const char *found = reason != NULL ? strstr(reason, words) : NULL;
 
 		if (found != NULL)

@@ -116,7 +116,8 @@ survey_collect_or_exit(const CommonOptions *common)
 
 	for (Retry retry = retry_for(LOCAL_RESTART_MS, 200);
 		 survey->reference == NULL && survey->spec->source == FROM_DIRECTORY &&
-		 may_be_restarting(&survey->endpoints.list[0]) && retry_next(&retry);)
+		 !survey->spec->local_is_down && may_be_restarting(&survey->endpoints.list[0]) &&
+		 retry_next(&retry);)
 	{
 		survey_free(survey);
 		survey = survey_collect(common);

@@ -522,6 +522,26 @@ read_database_list(const char *directory)
 }
 
 /*
+ * Set *hosts and *ports to the members that the server in "directory" has last known, as lists for
+ * libpq that begin with that server (see src/pg/base/peer_info_files.c).  Returns their number.
+ */
+int
+read_member_addresses(const char *directory, char **hosts, char **ports)
+{
+	char	   *text = file_read_if_possible(psprintf("%s/pg_quorum/members", directory));
+	int			count = 0;
+
+	for (char *line; (line = strsep(&text, "\n")) != NULL && strchr(line, ' ') != NULL; count++)
+	{
+		char	   *host = strsep(&line, " ");
+
+		*hosts = count == 0 ? host : psprintf("%s,%s", *hosts, host);
+		*ports = count == 0 ? line : psprintf("%s,%s", *ports, line);
+	}
+	return count;
+}
+
+/*
  * Quote a database or role name for pg_hba.conf, so that it is not taken for a keyword, a +group or
  * an @file.  Since PostgreSQL 16 a name that starts with a slash is a regular expression even in
  * quotes, so we write such a name as an expression that matches only itself.

@@ -80,6 +80,7 @@ extern void passfile_write(const char *directory, const char *name, const char *
 						   const char *password);
 
 extern char *read_database_list(const char *directory);
+extern int	read_member_addresses(const char *directory, char **hosts, char **ports);
 
 extern char *hba_format_rule(const char *type, const char *dbname, const char *role,
 							 const char *address);

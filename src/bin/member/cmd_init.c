@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "common/username.h"
+#include "bin/cluster/local_login.h"
 #include "bin/cluster/member_survey.h"
 #include "bin/host/declared_secret.h"
 #include "bin/host/local_server_control.h"
@@ -174,16 +175,16 @@ connect_to(const Setup *setup, const CommonOptions *given)
 	CommonOptions common = *given;
 	ConnSpec   *spec;
 
+	if (setup->server.directory != NULL && server_is_running(setup->server.directory))
+		wait_for_start(setup->server.directory);
 	if (setup->server.directory != NULL && common.host == NULL &&
 		(common.dbname == NULL || !is_connection_string(common.dbname)) &&
-		!server_address(setup->server.directory, &common.host, &common.port))
+		!local_login_set_options(&common, setup->server.directory))
 	{
 		pg_log_error("no server is running in data directory \"%s\"", setup->server.directory);
 		pg_log_error_hint("Start the server first, or use --initdb to initialize a new server in that directory.");
 		exit(EXIT_UNREACHABLE);
 	}
-	if (setup->server.directory != NULL)
-		wait_for_start(setup->server.directory);
 	if (common.timeout == 0)
 		common.timeout = 30;
 	endpoints_disconnect_and_clear(&endpoints);	/* it was restarted */

@@ -52,6 +52,9 @@ remove_member(const AdminOptions *admin)
 
 	if (member == NULL)
 		return report_unknown_member(admin->argument);
+	if (is_same_value(survey->removed, member->name))
+		return refuse("the server on this host has been removed already, and \"%s\" is now another member",
+					  "To remove that member, run the command on the host of a current member.", member->name);
 	if (!confirm(survey, member, admin->yes))
 		return false;
 	if (member == survey->leader)

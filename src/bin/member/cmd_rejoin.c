@@ -350,6 +350,7 @@ cmd_rejoin(int argc, char **argv)
 		admin.common.directory = options_with_local_datadir_default(&admin.common)->directory;
 	if (admin.common.directory == NULL)
 		return refuse_usage("rejoin", "no data directory given", "Specify the data directory with -D.");
+	spec_require_local_server();
 	token_keep_if_root(admin.common.token);
 	server.directory = admin.common.directory;
 	continue_as_owner("rejoin", server.directory, NULL);

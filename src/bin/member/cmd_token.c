@@ -12,6 +12,7 @@
 
 #include "bin/base/cli_common.h"
 #include "bin/base/token.h"
+#include "bin/cluster/local_login.h"
 #include "bin/host/member_keys.h"
 #include "net/secret_keys.h"
 
@@ -230,13 +231,16 @@ cmd_token(int argc, char **argv)
 	continue_as_server_owner(&common, file);
 	continue_as_secret_owner(common, directory, file);
 
+	/* The secret of a member that is down may be outdated. */
+	spec_require_local_server();
+
 	/* Without this check, libpq's defaults could lead to another server on this host. */
 	if (common.port == NULL && common.dbname == NULL && !spec_check_local_server(&common))
 		return EXIT_UNREACHABLE;
 	common.directory = NULL;	/* connect as the invoking user, not as the replication role */
 	if (directory != NULL && common.host == NULL &&
 		(common.dbname == NULL || (common.port == NULL && !is_connection_string(common.dbname))))
-		(void) server_address(directory, &common.host, &common.port);
+		(void) local_login_set_options(&common, directory);
 	if (common.dbname == NULL && options_select_sandbox(&(CommonOptions) {0}))
 		common.dbname = SANDBOX_CLUSTER_DATABASE;	/* the token's role has privileges only there */
 	spec = connspec_create_from_options(&common, &endpoints);

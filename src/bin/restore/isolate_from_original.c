@@ -11,6 +11,8 @@
  */
 #include "restore.h"
 
+#include "bin/cluster/local_login.h"
+
 /* ---- before recovery ---- */
 
 /*
@@ -81,11 +83,11 @@ connect_to_restored_server(const Restore *restore, const char *database)
 	Endpoints  *endpoints = pg_malloc0(sizeof(Endpoints));
 	CommonOptions common = restore->common;
 
-	if (!server_address(restore->setup.server.directory, &common.host, &common.port))
-		return NULL;
 	common.timeout = 30;
 	if (common.dbname == NULL)
 		common.dbname = pg_strdup(database);
+	if (!local_login_set_options(&common, restore->setup.server.directory))
+		return NULL;
 	endpoints_connect_and_query_all(endpoints, connspec_create_from_options(&common, endpoints),
 									"SELECT 1");
 	return &endpoints->list[0];

@@ -20,7 +20,6 @@ typedef struct Uninstall
 	bool		yes;
 	bool		remove_standbys;
 
-	char	   *conninfo;		/* of the local server, without a database */
 	PGconn	   *local;			/* superuser session on the local server */
 	bool		is_primary;
 	bool		library_loaded;
