@@ -17,6 +17,29 @@
 
 \echo Use "ALTER EXTENSION pg_quorum UPDATE TO '2.0'" to load this file. \quit
 
+-- ---- quorum.status and quorum.members -----------------------------------------------------------
+
+CREATE FUNCTION quorum.get_reason_kind(reason text) RETURNS int4
+LANGUAGE C STABLE STRICT PARALLEL RESTRICTED
+AS 'MODULE_PATHNAME', 'pgq_get_reason_kind';
+COMMENT ON FUNCTION quorum.get_reason_kind(text) IS
+	'Internal: returns the reason_kind column of the views quorum.status and quorum.members';
+GRANT EXECUTE ON FUNCTION quorum.get_reason_kind(text) TO PUBLIC;
+
+CREATE OR REPLACE VIEW quorum.status AS
+SELECT s.*, l.lease_length, l.lease_reason, z.survives, z.fatal_zone, n.next_leader, n.next_lacks, n.next_fails,
+	quorum.get_reason_kind(s.reason) AS reason_kind
+FROM quorum.get_status() s CROSS JOIN quorum.get_lease_length() l CROSS JOIN quorum.get_survival() z
+	CROSS JOIN quorum.get_next_leader() n;
+COMMENT ON COLUMN quorum.status.reason_kind IS 'Internal: code by which the command pg_quorum recognizes the reason';
+
+CREATE OR REPLACE VIEW quorum.members AS
+SELECT m.*, p.zone, p.preferred, p.site, p.upstream, a.data_age, c.lag_cause, c.catch_up_time,
+	quorum.get_reason_kind(m.reason) AS reason_kind
+FROM quorum.get_members() m LEFT JOIN quorum.get_places() p USING (node_id) LEFT JOIN quorum.get_learners() a USING (node_id)
+	LEFT JOIN quorum.get_lag_causes() c USING (node_id);
+COMMENT ON COLUMN quorum.members.reason_kind IS 'Internal: code by which the command pg_quorum recognizes the reason';
+
 -- ---- quorum.check() -----------------------------------------------------------------------------
 
 CREATE OR REPLACE FUNCTION quorum.check(
@@ -201,8 +224,8 @@ BEGIN
 	FOR o IN
 		WITH grants (grantee, names) AS (VALUES
 			(0::oid, '{
-				quorum, clock, get_lag_causes, get_learners, get_lease_length, get_next_leader, get_places, get_survival,
-				get_tablespace_problem, is_leader, lag, lag_interval, leader, outcome, settings_trial, transaction}'::name[]),
+				quorum, clock, get_lag_causes, get_learners, get_lease_length, get_next_leader, get_places, get_reason_kind,
+				get_survival, get_tablespace_problem, is_leader, lag, lag_interval, leader, outcome, settings_trial, transaction}'::name[]),
 			('pg_monitor'::regrole::oid, '{
 				quorum, accidents, check, empty_pages, first_written_page, get_accidents_range, get_configuration,
 				get_findings, get_hba_state, get_hidden_hba_rules, get_history, get_late, get_lease, get_members,

@@ -384,8 +384,16 @@ COMMENT ON FUNCTION quorum.get_next_leader() IS
 	'Internal: returns the columns of the view quorum.status that describe the next leader';
 GRANT EXECUTE ON FUNCTION quorum.get_next_leader() TO PUBLIC;
 
+CREATE FUNCTION quorum.get_reason_kind(reason text) RETURNS int4
+LANGUAGE C STABLE STRICT PARALLEL RESTRICTED
+AS 'MODULE_PATHNAME', 'pgq_get_reason_kind';
+COMMENT ON FUNCTION quorum.get_reason_kind(text) IS
+	'Internal: returns the reason_kind column of the views quorum.status and quorum.members';
+GRANT EXECUTE ON FUNCTION quorum.get_reason_kind(text) TO PUBLIC;
+
 CREATE VIEW quorum.status AS
-SELECT s.*, l.lease_length, l.lease_reason, z.survives, z.fatal_zone, n.next_leader, n.next_lacks, n.next_fails
+SELECT s.*, l.lease_length, l.lease_reason, z.survives, z.fatal_zone, n.next_leader, n.next_lacks, n.next_fails,
+	quorum.get_reason_kind(s.reason) AS reason_kind
 FROM quorum.get_status() s CROSS JOIN quorum.get_lease_length() l CROSS JOIN quorum.get_survival() z
 	CROSS JOIN quorum.get_next_leader() n;
 COMMENT ON VIEW quorum.status IS 'One row only, showing the state of this member; mostly NULL outside a cluster';
@@ -438,6 +446,7 @@ COMMENT ON COLUMN quorum.status.next_lacks IS
 	'Known problems of the best candidate for the next leader, or NULL if there are none';
 COMMENT ON COLUMN quorum.status.next_fails IS
 	'True if a problem in next_lacks would prevent that candidate from serving clients';
+COMMENT ON COLUMN quorum.status.reason_kind IS 'Internal: code by which the command pg_quorum recognizes the reason';
 REVOKE ALL ON quorum.status FROM PUBLIC;
 GRANT SELECT ON quorum.status TO pg_monitor;
 
@@ -481,7 +490,8 @@ COMMENT ON FUNCTION quorum.get_lag_causes() IS
 GRANT EXECUTE ON FUNCTION quorum.get_lag_causes() TO PUBLIC;
 
 CREATE VIEW quorum.members AS
-SELECT m.*, p.zone, p.preferred, p.site, p.upstream, a.data_age, c.lag_cause, c.catch_up_time
+SELECT m.*, p.zone, p.preferred, p.site, p.upstream, a.data_age, c.lag_cause, c.catch_up_time,
+	quorum.get_reason_kind(m.reason) AS reason_kind
 FROM quorum.get_members() m LEFT JOIN quorum.get_places() p USING (node_id) LEFT JOIN quorum.get_learners() a USING (node_id)
 	LEFT JOIN quorum.get_lag_causes() c USING (node_id);
 COMMENT ON VIEW quorum.members IS
@@ -538,6 +548,7 @@ COMMENT ON COLUMN quorum.members.lag_cause IS
 COMMENT ON COLUMN quorum.members.catch_up_time IS
 	'Estimated time until the member has caught up, while the leader continues to write; NULL if unknown, or if the '
 	'lag does not shrink';
+COMMENT ON COLUMN quorum.members.reason_kind IS 'Internal: code by which the command pg_quorum recognizes the reason';
 REVOKE ALL ON quorum.members FROM PUBLIC;
 GRANT SELECT ON quorum.members TO pg_monitor;
 

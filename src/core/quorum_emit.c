@@ -110,7 +110,7 @@ quorum_emit_ack(QuorumNode *node, QuorumUpdate *update, QuorumMessageType type, 
 	ack->lacks = quorum_own_degraded_flags_to_report(node);
 	ack->refused_by = quorum_member_mask(node, node->facts.refused_by, node->facts.refused_count);
 	ack->unreached = quorum_member_mask(node, node->facts.unreached, node->facts.unreached_count);
-	quorum_text_copy(ack->reason, node->facts.reason, QUORUM_REASON_SIZE);
+	ack->reason = node->facts.reason;
 	ack->copy = node->facts.copy;
 	ack->trial = node->now.mono < node->following.won_trial_until;
 	ack->failed_leaders = node->following.failed_leaders;

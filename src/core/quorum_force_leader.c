@@ -115,7 +115,7 @@ quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool site_takeov
 	QuorumHardState before = node->hard;
 	QuorumSetId removed_by = node->removed_by;
 	QuorumRefusal refusal = check_force_allowed(node, site_takeover);
-	const char *reason;
+	QuorumReason reason;
 
 	if (refusal != QUORUM_REFUSAL_NONE)
 	{
@@ -135,7 +135,7 @@ quorum_force_leadership(QuorumNode *node, QuorumUpdate *update, bool site_takeov
 	{
 		node->hard = before;
 		node->removed_by = removed_by;
-		quorum_outcome_told(node, reason);
+		quorum_outcome_told(node, reason.text);
 		return;
 	}
 	quorum_become_follower(node, node->hard.term);

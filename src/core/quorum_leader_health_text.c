@@ -3,9 +3,8 @@
  *	  Pass the leader's description of a health problem on to the other members.
  *
  * Some problems are visible only to the leader, such as a failing WAL archive or a standby that
- * does not stream.  While there is one, the leader repeats its text in a status message, so that
- * every member reports the same cluster health.  The text is only displayed; no decision depends on
- * it.
+ * does not stream.  While there is one, the leader repeats it in a status message, so that
+ * every member reports the same cluster health.  No election or commit depends on it.
  */
 #include "quorum_internal.h"
 
@@ -19,7 +18,7 @@ void
 quorum_leader_send_problem_text(QuorumNode *node, QuorumUpdate *update)
 {
 	QuorumLeading *leading = &node->leading;
-	bool		has_problem = node->facts.reason[0] != '\0';
+	bool		has_problem = node->facts.reason.text[0] != '\0';
 
 	/* Wait for a step without other messages, so that the update cannot overflow. */
 	if (!leading->gate_open || update->message_count > 0)
@@ -42,6 +41,6 @@ quorum_store_leader_problem_text(QuorumNode *node, const QuorumMessage *message)
 	if (message->from != node->leader || message->term != node->hard.term ||
 		message->role != QUORUM_ROLE_LEADER || !node->following.gate_open)
 		return;
-	quorum_text_copy(node->following.report, message->reason, QUORUM_REASON_SIZE);
+	node->following.report = message->reason;
 	node->following.report_until = node->now.mono + 2 * REPORT_INTERVAL_US + node->config.lease_us;
 }

@@ -79,10 +79,24 @@ too_many_terms(const QuorumNode *node)
 		node->hard.term > node->facts.position.tli + limit;
 }
 
+/* Return a fault that keeps this node from standing, and that no message shows, or NULL. */
+static const char *
+find_own_fault(const QuorumNode *node)
+{
+	if (node->facts.fsync_off)
+		return QUORUM_FSYNC_TEXT;
+	if (node->facts.postmaster_hangs)
+		return node->facts.smart_shutdown ? QUORUM_SMART_STOP_TEXT : QUORUM_HUNG_TEXT;
+	if (!node->facts.promotable)
+		return unfit_history;
+	return too_many_terms(node) ? QUORUM_TERMS_TEXT : NULL;
+}
+
 bool
-quorum_may_stand(const QuorumNode *node, const char **reason)
+quorum_may_stand(const QuorumNode *node, QuorumReason *reason)
 {
 	const char *why = NULL;
+	QuorumReasonKind kind = QUORUM_REASON_OTHER;
 
 	if (node->closed)
 		why = "the server is stopping";
@@ -107,18 +121,18 @@ quorum_may_stand(const QuorumNode *node, const char **reason)
 		why = node->role == QUORUM_ROLE_LEADER ? NULL : "it has to restart as a standby first";
 	else if (!quorum_walpos_known(node->facts.position))
 		why = "the end of its WAL is not known";
-	else if (node->facts.fsync_off)
-		why = QUORUM_FSYNC_TEXT;
-	else if (node->facts.postmaster_hangs)
-		why = node->facts.smart_shutdown ? QUORUM_SMART_STOP_TEXT : QUORUM_HUNG_TEXT;
-	else if (!node->facts.promotable)
-		why = unfit_history;
-	else if (too_many_terms(node))
-		why = QUORUM_TERMS_TEXT;
+	else if ((why = find_own_fault(node)) != NULL)
+		kind = QUORUM_REASON_OWN_FAULT;
 	else if (quorum_pause_holds(node))
+	{
 		why = QUORUM_PAUSED_TEXT;
-	if (reason != NULL)
-		*reason = why;
+		kind = QUORUM_REASON_PAUSED;
+	}
+	if (reason != NULL && why != NULL)
+	{
+		reason->kind = (uint8_t) kind;
+		quorum_text_copy(reason->text, why, QUORUM_REASON_SIZE);
+	}
 	return why == NULL;
 }
 
@@ -190,10 +204,10 @@ forget_at(const QuorumNode *node)
 void
 quorum_forget_history(QuorumNode *node, QuorumUpdate *update)
 {
-	const char *reason = NULL;
+	QuorumReason reason;
 
-	if (quorum_may_stand(node, &reason) || reason != unfit_history ||
-		quorum_promise_active(node))
+	if (quorum_may_stand(node, &reason) || reason.kind != QUORUM_REASON_OWN_FAULT ||
+		find_own_fault(node) != unfit_history || quorum_promise_active(node))
 	{
 		node->standing.unfit_since = 0;
 		return;

@@ -51,8 +51,7 @@ typedef struct HttpMemberStats
 	bool		wal_limited;	/* max_slot_wal_keep_size or free disk space limits the slot */
 	int64_t		wal_seconds;	/* estimated seconds until the slot is lost; INT64_MAX = unknown */
 	int64_t		wal_left;		/* if wal_limited: bytes of WAL until the slot is lost */
-	char		unelectable_reason[QUORUM_REASON_SIZE];	/* empty if the member is electable or the
-														 * reason is unknown */
+	QuorumReason unelectable_reason;	/* empty if it is electable, or if that is unknown */
 } HttpMemberStats;
 
 /* A row of quorum.history with the event leader_changed, drill or hand_over_failed. */
@@ -133,7 +132,7 @@ typedef struct HttpSnapshot
 	const char *version;		/* version of pg_quorum */
 	const char *membership;		/* membership state, as shown in quorum.status */
 	char		name[QUORUM_NAME_SIZE];
-	char		notice[QUORUM_REASON_SIZE];	/* this node's current problem; empty = none */
+	QuorumReason notice;		/* this node's current problem; empty = none */
 	char		restart_progress[QUORUM_REASON_SIZE];	/* progress of a rolling restart; empty =
 														 * none */
 

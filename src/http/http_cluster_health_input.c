@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "core/quorum_members.h"
-#include "problems/reason_texts.h"
 
 /*
  * Return true if the member streams the current term's WAL from a member other than this node.
@@ -23,41 +22,27 @@ is_cascading_standby(const QuorumView *view, const QuorumMemberView *member)
 		member->stream_term == view->term;
 }
 
-/* Return what follows "prefix" and any colon and spaces in "text", or NULL if it lacks that prefix. */
-static const char *
-skip_words(const char *text, const char *prefix)
-{
-	size_t		length = strlen(prefix);
-
-	if (text == NULL || strncmp(text, prefix, length) != 0 || strchr(": ", text[length]) == NULL)
-		return NULL;
-	return text + length + strspn(text + length, ": ");
-}
-
-/*
- * Convert the problem that the leader has reported to this standby, if it concerns the member.  The
- * leader sends the text of an PgqProblem, which begins with the member's name.
- */
+/* Add the problem that the leader has reported to this standby, if it concerns the member. */
 static void
 apply_leader_report(const QuorumView *view, const QuorumMemberView *member,
 					PgqMemberHealth *health)
 {
-	const char *report = skip_words(view->leader_report, member->member.name);
-	const char *no_wal = skip_words(report, PGQ_NO_WAL_TEXT);
-	const char *unelectable = skip_words(report, PGQ_UNELECTABLE_TEXT);
+	QuorumReason report = view->leader_report;
+	const char *text = view->leader_report.text;
+	size_t		length = strlen(member->member.name);
 
-	if (no_wal != NULL)
+	/* COMPAT 1.9: only the text names the member.  The words of the problem follow. */
+	if (report.kind == QUORUM_REASON_ONLY_TEXT && strncmp(text, member->member.name, length) == 0 &&
+		strspn(text + length, ": ") > 0)
 	{
-		health->not_streaming = true;
-		health->reason = health->own_reason = no_wal[0] != '\0' ? no_wal : NULL;
+		pgq_reason_set(&report, (PgqProblemKind) report.kind, "%s",
+					   text + length + strspn(text + length, ": "));
+		report.member = member->member.id;
 	}
-	else if (unelectable != NULL)
-		health->unelectable_reason = unelectable;
-	else if (report != NULL)
-	{
-		health->own_reason = report;
-		health->reported = true;
-	}
+	if (report.member != member->member.id)
+		return;
+	health->reported = text;
+	health->reported_kind = pgq_reason_kind(&report);
 }
 
 /*
@@ -88,7 +73,7 @@ http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 		 member->read_obstacle == QUORUM_READS_NOT_STREAMING))
 		return true;
 	apply_leader_report(view, member, &reported);
-	return reported.not_streaming;
+	return reported.reported_kind == PGQ_PROBLEM_NO_WAL;
 }
 
 /*
@@ -102,7 +87,7 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 	const QuorumView *view = &snapshot->view;
 	const QuorumMemberView *member = &view->members[index];
 	const HttpMemberStats *stats = &snapshot->members[index];
-	const char *own_reason = member->is_self ? snapshot->notice : member->reason;
+	const QuorumReason *own_reason = member->is_self ? &snapshot->notice : &member->reason;
 
 	health->name = member->member.name;
 	health->votes = member->member.kind != QUORUM_LEARNER;
@@ -110,15 +95,22 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 	health->leads = member->is_leader;
 	health->out_of_sync = member->member.left_out;
 	health->reachable = member->is_self || member->heard;
-	health->outdated = strcmp(stats->unelectable_reason, PGQ_OUTDATED_TEXT) == 0;
+	health->outdated = stats->unelectable_reason.kind == PGQ_PROBLEM_OUTDATED;
 	health->not_streaming = http_member_lacks_stream(snapshot, live, index);
-	if (own_reason[0] != '\0')
-		health->reason = health->own_reason = own_reason;
+	if (own_reason->text[0] != '\0')
+		health->reason = health->own_reason = own_reason->text;
+	health->own_kind = pgq_reason_kind(own_reason);
 	if (member->member.kind == QUORUM_VOTER && !member->is_self)
-		health->unelectable_reason = stats->unelectable_reason[0] != '\0' ?
-			stats->unelectable_reason : quorum_member_unfit(member);
+	{
+		health->unelectable_reason = stats->unelectable_reason.text[0] != '\0' ?
+			stats->unelectable_reason.text : quorum_member_unfit(member);
+		health->unelectable_kind = pgq_reason_kind(&stats->unelectable_reason);
+	}
 	if (member->member.kind == QUORUM_WITNESS && member->space_low)
+	{
 		health->own_reason = QUORUM_FULL_TEXT;
+		health->own_kind = PGQ_PROBLEM_DISK_FULL;
+	}
 	apply_leader_report(view, member, health);
 }
 
@@ -156,9 +148,12 @@ http_build_health_report(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 	cluster.successor_problems = snapshot->successor_problems[0] != '\0' ?
 		snapshot->successor_problems : NULL;
 	cluster.fatal_zone = view->outlook.fatal_zone[0] != '\0' ? view->outlook.fatal_zone : NULL;
-	if ((view->leader == QUORUM_NO_NODE && snapshot->notice[0] != '\0') ||
-		skip_words(snapshot->notice, PGQ_AWAITED_REPLAY_TEXT) != NULL)
-		cluster.no_leader_reason = snapshot->notice;
+	if ((view->leader == QUORUM_NO_NODE && snapshot->notice.text[0] != '\0') ||
+		snapshot->notice.kind == PGQ_PROBLEM_NO_LEADER)
+	{
+		cluster.no_leader_reason = snapshot->notice.text;
+		cluster.no_leader_kind = pgq_reason_kind(&snapshot->notice);
+	}
 	if (view->removed)
 		cluster.removed = snapshot->name;
 	if (view->paused_until == 0 && cluster.voters - cluster.reachable >= cluster.needed)

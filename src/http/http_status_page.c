@@ -188,12 +188,12 @@ add_health_banner(const HttpSnapshot *snapshot, const PgqHealthReport *report, H
 		http_buf_append_html_escaped(body, snapshot->restart_progress);
 		http_buf_append(body, "</li>\n");
 	}
-	if (snapshot->notice[0] != '\0' && !report_contains_text(report, snapshot->notice))
+	if (snapshot->notice.text[0] != '\0' && !report_contains_text(report, snapshot->notice.text))
 	{
 		http_buf_append(body, "<li>");
 		http_buf_append_html_escaped(body, snapshot->name);
 		http_buf_append(body, ": ");
-		add_text_with_commands(body, snapshot->notice);
+		add_text_with_commands(body, snapshot->notice.text);
 		http_buf_append(body, "</li>\n");
 	}
 	http_buf_append(body, "</ul>\n<p class=\"quiet\">");

@@ -106,7 +106,7 @@ pgq_invitation_refuse(const QuorumMessage *invite, const char *reason, const Pgq
 	refusal.to = invite->from;
 	refusal.term = invite->term;
 	refusal.accepted = false;
-	strlcpy(refusal.reason, reason, sizeof(refusal.reason));
+	strlcpy(refusal.reason.text, reason, QUORUM_REASON_SIZE);
 	pgq_say("quorum: rejected a request to join the cluster: %s", reason);
 	pgq_transport_set_members(&identity, &invite->members);
 }

@@ -221,12 +221,12 @@ pgq_features_run_checks(const char *topic, PgqReportFinding report, const Quorum
 }
 
 /*
- * Write a description of a delayed standby's replay state into "buffer" (QUORUM_REASON_SIZE bytes).
+ * Set *reason to the replay state of a delayed standby.
  */
 void
-pgq_features_describe_delayed_replay(char *buffer)
+pgq_features_describe_delayed_replay(QuorumReason *reason)
 {
-	pgq_delayed_describe_replay_state(buffer);
+	pgq_delayed_describe_replay_state(reason);
 }
 
 /*
@@ -263,13 +263,13 @@ pgq_features_member_is_restarting(const char *name)
 }
 
 /*
- * Write the health problem that this server reports to the other members, or an empty string, into
- * "buffer" (QUORUM_REASON_SIZE bytes).  Called in the quorum worker.
+ * Set *reason to the health problem that this server reports to the other members, which may be
+ * empty.  Called in the quorum worker.
  */
 void
-pgq_features_describe_health(bool is_primary, char *buffer)
+pgq_features_describe_health(bool is_primary, QuorumReason *reason)
 {
-	strlcpy(buffer, pgq_health_get_problem_text_for_peers(is_primary), QUORUM_REASON_SIZE);
+	*reason = *pgq_health_get_problem_for_peers(is_primary);
 }
 
 /*

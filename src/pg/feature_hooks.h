@@ -51,12 +51,12 @@ extern void pgq_features_init_shmem_from_broadcast(const List *items);
 extern void pgq_features_run_checks(const char *topic, PgqReportFinding report,
 									const QuorumView *view);
 
-extern void pgq_features_describe_delayed_replay(char *buffer);
+extern void pgq_features_describe_delayed_replay(QuorumReason *reason);
 extern int64 pgq_features_delayed_data_age_us(void);
 
 extern bool pgq_features_rolling_restart_is_active(void);
 extern bool pgq_features_member_is_restarting(const char *name);
 
-extern void pgq_features_describe_health(bool is_primary, char *buffer);
+extern void pgq_features_describe_health(bool is_primary, QuorumReason *reason);
 
 #endif							/* PGQ_FEATURE_HOOKS_H */

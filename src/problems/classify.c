@@ -33,9 +33,11 @@ pgq_report_add(PgqHealthReport *report, PgqProblemKind kind, const char *member,
 static const char *
 describe_absent_member(const PgqMemberHealth *member)
 {
-	if (member->unelectable_reason != NULL &&
-		strncmp(member->unelectable_reason, PGQ_NOT_HEARD_TEXT, strlen(PGQ_NOT_HEARD_TEXT)) == 0)
-		return member->unelectable_reason + strlen(PGQ_NOT_HEARD_TEXT);
+	const char *colon = member->unelectable_kind == PGQ_PROBLEM_UNREACHABLE ?
+		strstr(member->unelectable_reason, ": ") : NULL;
+
+	if (colon != NULL)
+		return colon + 2;
 	return member->out_of_sync ? "is out of sync" : NULL;
 }
 
@@ -51,14 +53,14 @@ reason_is_problem(const PgqCluster *cluster, const PgqMemberHealth *member, PgqP
 {
 	if (kind != PGQ_PROBLEM_OTHER)
 		return pgq_problem_degrades_member(kind);
-	return member->own_reason != NULL && (member->reported || (member->leads && cluster->serves));
+	return member->own_reason != NULL && member->leads && cluster->serves;
 }
 
 /* Add the member's most serious problem, if it has any, to the report. */
 static void
 check_member(const PgqCluster *cluster, const PgqMemberHealth *member, PgqHealthReport *report)
 {
-	PgqProblemKind own = pgq_problem_kind_of_reason(member->own_reason);
+	PgqProblemKind own = member->own_kind;
 	const char *name = member->name;
 
 	if (member->outdated)
@@ -69,6 +71,9 @@ check_member(const PgqCluster *cluster, const PgqMemberHealth *member, PgqHealth
 					   PGQ_PROBLEM_UNREACHABLE, name, describe_absent_member(member));
 	else if (own == PGQ_PROBLEM_KEPT_COMMITS)
 		pgq_report_add(report, own, name, member->own_reason);
+	else if (member->reported != NULL)
+		(void) snprintf(pgq_report_add(report, member->reported_kind, name, NULL)->text,
+						PGQ_PROBLEM_SIZE, "%s", member->reported);
 	else if (member->refuses)
 		pgq_report_add(report, PGQ_PROBLEM_PORT_CLOSED, name, NULL);
 	else if (member->session_error != NULL && own != PGQ_PROBLEM_DAMAGE)
@@ -111,7 +116,7 @@ find_only_candidate(const PgqCluster *cluster)
 static void
 report_cluster_down(const PgqCluster *cluster, PgqHealthReport *report)
 {
-	PgqProblemKind kind = pgq_problem_kind_of_reason(cluster->no_leader_reason);
+	PgqProblemKind kind = cluster->no_leader_kind;
 	const char *only_candidate = cluster->leader == NULL ? find_only_candidate(cluster) : NULL;
 	char		text[PGQ_PROBLEM_SIZE];
 
@@ -210,7 +215,7 @@ pgq_classify_cluster_health(const PgqCluster *cluster, PgqHealthReport *report)
 
 	/* A note, because nothing that waits for a healthy cluster should wait for a new backup. */
 	for (const PgqMemberHealth *m = cluster->members; m < cluster->members + cluster->count; m++)
-		if (pgq_problem_kind_of_reason(m->own_reason) == PGQ_PROBLEM_ARCHIVE_READ)
+		if (m->own_kind == PGQ_PROBLEM_ARCHIVE_READ)
 			pgq_report_add(report, PGQ_PROBLEM_ARCHIVE_READ, m->name, m->own_reason);
 	if (cluster->manual_failover)
 		pgq_report_add(report, PGQ_PROBLEM_MANUAL_FAILOVER, NULL, NULL);

@@ -32,9 +32,12 @@ typedef struct PgqMemberHealth
 	PgqProblemKind session_error_kind;
 	bool		state_unreadable;	/* its server runs, but cannot read its state file */
 	const char *unelectable_reason;	/* NULL if it is electable or is not meant to be */
+	PgqProblemKind unelectable_kind;
 	const char *reason;			/* if not_streaming: the reason that it reports; NULL = unknown */
 	const char *own_reason;		/* the reason in its own quorum.status; NULL = none or unknown */
-	bool		reported;		/* the leader has judged own_reason to be a problem */
+	PgqProblemKind own_kind;
+	const char *reported;		/* the leader's complete text for its problem; NULL = none */
+	PgqProblemKind reported_kind;
 	bool		cut_off;		/* it is unreachable for the leader, but responds to the caller */
 } PgqMemberHealth;
 
@@ -51,6 +54,7 @@ typedef struct PgqCluster
 	bool		manual_failover;	/* quorum.automatic_failover is off */
 	const char *paused;			/* when the pause of automatic failover ends; NULL = not paused */
 	const char *no_leader_reason;	/* as reported by a member; NULL = unknown */
+	PgqProblemKind no_leader_kind;
 	const char *removed;		/* the member asked, if it has been removed; else NULL */
 	const char *isolated;		/* the member asked, if the voters that it cannot reach could have
 								 * a leader; else NULL */

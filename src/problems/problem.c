@@ -5,15 +5,15 @@
  * "pg_quorum status", "pg_quorum check", quorum.check(), the status page and the server log all take
  * them from this table.  classify.c decides which problems exist.
  *
- * Members report their own problem as text, in quorum.status and on the quorum port.  The receiver
- * converts that text with pgq_problem_kind_of_reason(), and then decides by the kind alone.  The
- * column "reason" of a released row must therefore not change.
+ * The code that finds a problem of a member sets its kind and its text together, in a QuorumReason.
+ * Both reach the other members and the command, which decide by the kind alone.
  *
  * A test must run each command as it is printed; see test/lint/advice.pl.  Advice that can lose or
  * replace data says so, and belongs only to kinds for which no milder remedy exists.
  */
 #include "problem.h"
 
+#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -31,19 +31,17 @@
 	{severity, .text = OWN_REASON, .reason = words, .from_probe = true, \
 	.advice = "Correct the cause. For details, and to repeat the test, run:", .command = "pg_quorum check"}
 
-/* A fault that keeps a member from being elected, and that only the member itself knows. */
-#define OWN_OBSTACLE(words) {PGQ_FAILURE, .text = OWN_REASON, .reason = (words)}
-
 /* The leader's estimate that the loss of a voter would stop commits for a long time (rule Q12). */
 #define BACKLOG(words, remedy) \
 	{PGQ_WARNING, .text = OWN_REASON, .reason = (words), .advice = (remedy), .from_backlog = true}
 
 const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT] = {
-	[PGQ_PROBLEM_OUTDATED] = {PGQ_FAILURE,
+	[PGQ_PROBLEM_OUTDATED] = {PGQ_FAILURE, .reason = PGQ_OUTDATED_TEXT,
 		.text = "{member} " PGQ_OUTDATED_TEXT " to work with this one",
 		.advice = "If the other members run this release or the previous one, upgrade it, and restart it on its host. "
 		"Otherwise see \"Upgrading an older cluster\" in the manual."},
 	[PGQ_PROBLEM_UNREACHABLE] = {PGQ_FAILURE, .text = "{member} is unreachable{, and detail}",
+		.reason = PGQ_NOT_HEARD_TEXT,
 		.advice = "Start the member's server, or repair the network between the members."},
 	[PGQ_PROBLEM_CUT_OFF] = {PGQ_FAILURE, .text = "{member} is unreachable{, and detail}",
 		.advice = "The member is running, but cut off from the leader. Check the network and its quorum port."},
@@ -67,9 +65,10 @@ const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT] = {
 	[PGQ_PROBLEM_MEMBER_SILENT] = {PGQ_FAILURE,
 		.text = "{member} is running, but does not answer queries from this host: {detail}",
 		.advice = RESTART_ADVICE},
-	[PGQ_PROBLEM_UNELECTABLE] = {PGQ_FAILURE, .text = "{member} " PGQ_UNELECTABLE_TEXT "{: detail}"},
+	[PGQ_PROBLEM_UNELECTABLE] = {PGQ_FAILURE, .text = "{member} " PGQ_UNELECTABLE_TEXT "{: detail}",
+		.reason = PGQ_UNELECTABLE_TEXT},
 	[PGQ_PROBLEM_NO_WAL] = {PGQ_FAILURE, .text = "{member} " PGQ_NO_WAL_TEXT "{: detail}",
-		.advice = "Its server log shows the cause."},
+		.reason = PGQ_NO_WAL_TEXT, .advice = "Its server log shows the cause."},
 
 	[PGQ_PROBLEM_OTHER] = {PGQ_FAILURE, .text = OWN_REASON},
 	[PGQ_PROBLEM_REPLAY_STALLED] = {PGQ_FAILURE, .text = "{member} {detail}",
@@ -117,11 +116,7 @@ const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT] = {
 		.advice = "Raise the setting to 8 more than the server needs without pg_quorum. A rolling restart needs a slot too, "
 		"so restart the servers yourself, the leader last, after this command:",
 		.command = "pg_quorum settings max_worker_processes=NUMBER --no-restart"},
-	[PGQ_PROBLEM_FSYNC_OFF] = OWN_OBSTACLE(QUORUM_FSYNC_TEXT),
-	[PGQ_PROBLEM_HUNG] = OWN_OBSTACLE(QUORUM_HUNG_TEXT),
-	[PGQ_PROBLEM_SMART_STOP] = OWN_OBSTACLE(QUORUM_SMART_STOP_TEXT),
-	[PGQ_PROBLEM_UNFIT_HISTORY] = OWN_OBSTACLE(QUORUM_HISTORY_TEXT),
-	[PGQ_PROBLEM_TOO_MANY_TERMS] = OWN_OBSTACLE(QUORUM_TERMS_TEXT),
+	[PGQ_PROBLEM_OWN_FAULT] = {PGQ_FAILURE, .text = OWN_REASON},
 	[PGQ_PROBLEM_ADDRESS_MISMATCH] = {PGQ_NOTE, .text = OWN_REASON,
 		.reason = PGQ_ADDRESS_MISMATCH_TEXT},
 	[PGQ_PROBLEM_ARCHIVE_READ] = {PGQ_NOTE, .text = "{member} {detail}", .reason = PGQ_ARCHIVE_READ_TEXT},
@@ -236,22 +231,51 @@ pgq_problem_init(PgqProblem *problem, PgqProblemKind kind, const char *member,
 	expand(problem->type->text, problem, detail, problem->text, sizeof(problem->text));
 }
 
-/*
- * Convert the reason in a member's quorum.status, which may be NULL.  Returns PGQ_PROBLEM_OTHER if
- * it has no kind of its own.
- */
-PgqProblemKind
-pgq_problem_kind_of_reason(const char *reason)
+/* Set the kind and the text of a reason.  No argument may point into it. */
+void
+pgq_reason_set(QuorumReason *reason, PgqProblemKind kind, const char *format,...)
 {
-	for (int kind = 0; kind < PGQ_PROBLEM_KIND_COUNT && reason != NULL; kind++)
+	va_list		arguments;
+
+	reason->kind = (uint8_t) kind;
+	reason->member = QUORUM_NO_NODE;
+	va_start(arguments, format);
+	(void) vsnprintf(reason->text, sizeof(reason->text), format, arguments);
+	va_end(arguments);
+}
+
+/*
+ * COMPAT 1.9: its messages and SQL objects have no kind.  Its members also match our texts, so the
+ * words in the column "reason" of the table must not change while this function exists.
+ */
+static PgqProblemKind
+kind_of_text(const char *text)
+{
+	static const char *const own_faults[] = {QUORUM_FSYNC_TEXT, QUORUM_HUNG_TEXT,
+	QUORUM_SMART_STOP_TEXT, QUORUM_HISTORY_TEXT, QUORUM_TERMS_TEXT};
+
+	for (size_t i = 0; i < sizeof(own_faults) / sizeof(own_faults[0]); i++)
+		if (strncmp(text, own_faults[i], strlen(own_faults[i])) == 0)
+			return PGQ_PROBLEM_OWN_FAULT;
+	for (int kind = 0; kind < PGQ_PROBLEM_KIND_COUNT; kind++)
 	{
 		const char *words = pgq_problem_types[kind].reason;
 
-		if (words != NULL && (words[0] == '*' ? strstr(reason, words + 1) != NULL :
-							  strncmp(reason, words, strlen(words)) == 0))
+		if (words != NULL && (words[0] == '*' ? strstr(text, words + 1) != NULL :
+							  strncmp(text, words, strlen(words)) == 0))
 			return (PgqProblemKind) kind;
 	}
 	return PGQ_PROBLEM_OTHER;
+}
+
+/* Return the kind of a reason, or PGQ_PROBLEM_OTHER if only a later release knows that kind. */
+PgqProblemKind
+pgq_reason_kind(const QuorumReason *reason)
+{
+	if (reason->kind == QUORUM_REASON_ONLY_TEXT)
+		return kind_of_text(reason->text);
+	return reason->kind < PGQ_PROBLEM_KIND_COUNT && pgq_problem_types[reason->kind].text != NULL ?
+		(PgqProblemKind) reason->kind : PGQ_PROBLEM_OTHER;
 }
 
 /*

@@ -2,7 +2,8 @@
  * problem.h
  *	  The kinds of problems that a cluster or a member can have.
  *
- * To add a kind, add a constant here and a row to the table in problem.c.
+ * To add a kind, add a constant at the end of its group, and a row to the table in problem.c.  The
+ * numbers are sent to other members and to the command, so they must not change after a release.
  */
 #ifndef PGQ_PROBLEM_H
 #define PGQ_PROBLEM_H
@@ -10,27 +11,16 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "core/quorum_types.h"
+
 #define PGQ_PROBLEM_SIZE	512
 #define PGQ_HINT_SIZE		2048
 
 typedef enum PgqProblemKind
 {
-	/* Problems of a member that others observe. */
-	PGQ_PROBLEM_OUTDATED,
-	PGQ_PROBLEM_UNREACHABLE,
-	PGQ_PROBLEM_CUT_OFF,
-	PGQ_PROBLEM_STATE_UNREADABLE,
-	PGQ_PROBLEM_PORT_CLOSED,
-	PGQ_PROBLEM_CATALOG_DAMAGE,
-	PGQ_PROBLEM_SESSION_ERROR,
-	PGQ_PROBLEM_LEADER_SILENT,
-	PGQ_PROBLEM_NEEDED_LEADER_SILENT,
-	PGQ_PROBLEM_MEMBER_SILENT,
-	PGQ_PROBLEM_UNELECTABLE,
-	PGQ_PROBLEM_NO_WAL,
-
 	/* Problems that a member reports about itself, as the reason in quorum.status. */
-	PGQ_PROBLEM_OTHER,
+	PGQ_PROBLEM_OTHER = QUORUM_REASON_OTHER,
+	PGQ_PROBLEM_OWN_FAULT = QUORUM_REASON_OWN_FAULT,
 	PGQ_PROBLEM_REPLAY_STALLED,
 	PGQ_PROBLEM_SLOW_FAILOVER,
 	PGQ_PROBLEM_STALLED_FAILOVER,
@@ -48,11 +38,6 @@ typedef enum PgqProblemKind
 	PGQ_PROBLEM_LOST_SLOT,
 	PGQ_PROBLEM_NO_WORKER_SLOT_BY_OPTION,	/* first, because its reason is the longer one */
 	PGQ_PROBLEM_NO_WORKER_SLOT,
-	PGQ_PROBLEM_FSYNC_OFF,
-	PGQ_PROBLEM_HUNG,
-	PGQ_PROBLEM_SMART_STOP,
-	PGQ_PROBLEM_UNFIT_HISTORY,
-	PGQ_PROBLEM_TOO_MANY_TERMS,
 	PGQ_PROBLEM_ADDRESS_MISMATCH,
 	PGQ_PROBLEM_ARCHIVE_READ,
 	PGQ_PROBLEM_CANNOT_FOLLOW,
@@ -62,7 +47,7 @@ typedef enum PgqProblemKind
 	PGQ_PROBLEM_NO_CLONE_SOURCE,
 
 	/* Problems of a cluster that has a leader. */
-	PGQ_PROBLEM_PAUSED,
+	PGQ_PROBLEM_PAUSED = QUORUM_REASON_PAUSED,
 	PGQ_PROBLEM_ONE_VOTER,
 	PGQ_PROBLEM_TWO_VOTERS,
 	PGQ_PROBLEM_NO_SPARE_VOTER,
@@ -74,7 +59,7 @@ typedef enum PgqProblemKind
 	PGQ_PROBLEM_STANDBY_CLUSTER,
 
 	/* Problems of a cluster in which no member accepts writes. */
-	PGQ_PROBLEM_REMOVED,
+	PGQ_PROBLEM_REMOVED = 96,
 	PGQ_PROBLEM_AWAITS_FAILOVER,
 	PGQ_PROBLEM_TOO_FEW_VOTERS,
 	PGQ_PROBLEM_NONE_IN_SYNC,
@@ -85,6 +70,20 @@ typedef enum PgqProblemKind
 	PGQ_PROBLEM_SITE_LOST,
 	PGQ_PROBLEM_NO_BEST_COPY,
 	PGQ_PROBLEM_COPY,
+
+	/* Problems of a member that others observe. */
+	PGQ_PROBLEM_OUTDATED = 128,
+	PGQ_PROBLEM_UNREACHABLE,
+	PGQ_PROBLEM_CUT_OFF,
+	PGQ_PROBLEM_STATE_UNREADABLE,
+	PGQ_PROBLEM_PORT_CLOSED,
+	PGQ_PROBLEM_CATALOG_DAMAGE,
+	PGQ_PROBLEM_SESSION_ERROR,
+	PGQ_PROBLEM_LEADER_SILENT,
+	PGQ_PROBLEM_NEEDED_LEADER_SILENT,
+	PGQ_PROBLEM_MEMBER_SILENT,
+	PGQ_PROBLEM_UNELECTABLE,
+	PGQ_PROBLEM_NO_WAL,
 
 	PGQ_PROBLEM_KIND_COUNT
 } PgqProblemKind;
@@ -104,7 +103,7 @@ typedef struct PgqProblemType
 {
 	PgqSeverity severity;
 	const char *text;
-	const char *reason;			/* how a member's status reason of this kind begins or, after a "*",
+	const char *reason;			/* COMPAT 1.9: how its text of this kind begins or, after a "*",
 								 * words that it contains; NULL = not reported that way */
 	const char *advice;			/* NULL = none is needed, or "text" implies it */
 	const char *command;		/* command line or SQL statement to suggest; NULL = none */
@@ -128,7 +127,9 @@ extern const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT];
 extern void pgq_problem_init(PgqProblem *problem, PgqProblemKind kind, const char *member,
 							 const char *detail);
 
-extern PgqProblemKind pgq_problem_kind_of_reason(const char *reason);
+extern void pgq_reason_set(QuorumReason *reason, PgqProblemKind kind, const char *format,...)
+			__attribute__((format(printf, 3, 4)));
+extern PgqProblemKind pgq_reason_kind(const QuorumReason *reason);
 
 extern bool pgq_problem_degrades_member(PgqProblemKind kind);
 

@@ -1,9 +1,8 @@
 /*
  * reason_texts.h
- *	  Status reasons that the health classification and the pg_quorum command recognize.
+ *	  Words of the status reasons that several files use.
  *
- * The server produces these texts in quorum.status and quorum.members.  The command reads them from
- * members of other releases too, so they must not change.
+ * COMPAT 1.9: that release recognizes a problem by these words, so they must not change yet.
  */
 #ifndef PGQ_REASON_TEXTS_H
 #define PGQ_REASON_TEXTS_H

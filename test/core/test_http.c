@@ -8,6 +8,7 @@
 
 #include "core/quorum_words.h"
 #include "http/http.h"
+#include "problems/reason_texts.h"
 
 #define NASTY "<script>alert(\"1\")</script>'&\\\n\xff"
 
@@ -144,7 +145,7 @@ fill(int self, const char *name)
 	snapshot.version = "1";
 	snapshot.membership = "member";
 	snprintf(snapshot.name, sizeof(snapshot.name), "%s", name);
-	snprintf(snapshot.notice, sizeof(snapshot.notice), "%s", name);
+	pgq_reason_set(&snapshot.notice, PGQ_PROBLEM_OTHER, "%s", name);
 	snapshot.is_member = true;
 	snapshot.server = (HttpPostgresStatus) {.present = true, .accepts_queries = true, .recovery = self != 1,
 		.streams = self != 1, .counts_for_quorum = self != 1, .flushed = 1000, .received = 1000, .replayed = 900};
@@ -403,7 +404,7 @@ static void
 test_witness_without_vote(void)
 {
 	fill(1, "a");
-	snapshot.notice[0] = '\0';
+	snapshot.notice = (QuorumReason) {0};
 	snapshot.members[1].walsender_state = "streaming";
 	snapshot.members[2].walsender_state = NULL;
 	snapshot.view.members[2].member.kind = QUORUM_LEARNER;
@@ -439,7 +440,7 @@ test_verdict(void)
 	fill(1, "a");
 	snprintf(snapshot.view.members[1].member.name, QUORUM_NAME_SIZE, "b");
 	snprintf(snapshot.view.members[2].member.name, QUORUM_NAME_SIZE, "c");
-	snapshot.notice[0] = '\0';
+	snapshot.notice = (QuorumReason) {0};
 	snapshot.members[1].walsender_state = snapshot.members[2].walsender_state = "streaming";
 	find(0, "warning", "settings", "a warning");
 	test_claim(PAGE_HAS("class=\"healthy\"", "Healthy: a leads", "3 of 3 voters are reachable. The cluster can tolerate the loss of 1 of them",
@@ -463,17 +464,17 @@ test_verdict(void)
 	test_claim(PAGE_HAS("class=\"degraded\"", "if a fails, b will become the leader, but cannot serve clients fully: no file"),
 			   "a successor with which clients could not work makes it degraded");
 	snapshot.successor_problems[0] = '\0';
-	snprintf(snapshot.notice, sizeof(snapshot.notice), "a new kind of fault");
-	test_claim(PAGE_HAS("Degraded: a leads", "<strong>a: a new kind of fault"), "so does any reason of the leader");
-	snprintf(snapshot.notice, sizeof(snapshot.notice), "quorum.address is x, but the cluster expects this member at y");
+	pgq_reason_set(&snapshot.notice, PGQ_PROBLEM_OTHER, PGQ_ADDRESS_MISMATCH_TEXT " a new fault");
+	test_claim(PAGE_HAS("Degraded: a leads", "<strong>a: quorum.address is a new fault"), "so does any reason of the leader");
+	pgq_reason_set(&snapshot.notice, PGQ_PROBLEM_ADDRESS_MISMATCH, "any words");
 	test_claim(PAGE_HAS("Healthy: a leads"), "... unless it is known to be harmless");
-	snapshot.notice[0] = '\0';
+	snapshot.notice = (QuorumReason) {0};
 	snapshot.view.paused_until = INT64_C(1700000000) * 1000000;
 	test_claim(PAGE_HAS("paused until 2023-11-14 22:13:20 UTC", "<code>pg_quorum resume -D DIRECTORY</code>"),
 			   "a command is set as code");
 	snapshot.view.paused_until = 0;
 	snapshot.members[2].walsender_state = NULL;
-	snprintf(snapshot.view.members[2].reason, QUORUM_REASON_SIZE, "cannot follow a: no password");
+	pgq_reason_set(&snapshot.view.members[2].reason, PGQ_PROBLEM_OTHER, "cannot follow a: no password");
 	test_claim(PAGE_HAS("Degraded: a leads", "c receives no WAL: cannot follow a: no password") &&
 			   strstr(answered, "voters are reachable") == NULL,
 			   "so does a standby that receives no WAL, which may be dead");
@@ -490,8 +491,9 @@ test_verdict(void)
 	test_claim(PAGE_HAS("class=\"down\"", "Down: a is the leader, but rejects clients"), "without a lease nobody serves");
 }
 
+/* Test the verdict on the page of a standby, and of a server outside a cluster. */
 static void
-test_verdict_of_follower(void)
+test_verdict_without_leadership(void)
 {
 	fill(2, "a");
 	snapshot.view.leader_serves = false;
@@ -505,7 +507,7 @@ test_verdict_of_follower(void)
 	test_claim(PAGE_HAS("Down: no leader", "Writes are refused", "b is unreachable", "c is unreachable", "<strong>b: b</strong>",
 						"<code>pg_quorum status -D DIRECTORY</code> on their hosts"),
 			   "without a majority it says which members are missing");
-	snapshot.notice[0] = '\0';
+	snapshot.notice = (QuorumReason) {0};
 	test_claim(PAGE_HAS("1 of 3 voters is reachable, 2 are needed") &&
 			   strstr(strstr(answered, "2 are needed") + 1, "2 are needed") == NULL, "... and once how many");
 	snapshot.is_member = false;
@@ -516,8 +518,8 @@ test_verdict_of_follower(void)
 }
 
 /*
- * Test how a standby's status page presents its own problems and those that the leader reports as
- * text, including texts of other releases.
+ * Test how a standby's status page presents its own problems and those that the leader reports,
+ * also if that runs another release.
  */
 static void
 test_problem_kinds(void)
@@ -525,39 +527,47 @@ test_problem_kinds(void)
 	static const struct
 	{
 		const char *report;
+		int			kind;
+		QuorumNodeId member;
 		const char *advice;
 	}			reports[] = {
-		{"c: files are missing or damaged: x", "<code>pg_quorum rejoin --clone -D DIRECTORY</code>"},
-		{"c receives no WAL: cannot follow a", "Its server log"},
-		{"c cannot become the leader: needs a rewind", "rewind</strong>. </li>"},
-		{"c has replayed no WAL for 9 s", "If a session blocks replay"},
-		{"c: a fault of a later release", "release</strong>. </li>"},
-		{"a: a leader change lost logical replication slot x: files are missing or damaged", "forget_lost_slot"},
+		{"c: files are missing or damaged: x", PGQ_PROBLEM_DAMAGE, 3, "<code>pg_quorum rejoin --clone -D DIRECTORY</code>"},
+		{"c receives no WAL: cannot follow a", PGQ_PROBLEM_NO_WAL, 3, "Its server log"},
+		{"c cannot become the leader: needs a rewind", PGQ_PROBLEM_UNELECTABLE, 3, "</strong>. </li>"},
+		{"c has replayed no WAL for 9 s", PGQ_PROBLEM_REPLAY_STALLED, 3, "If a session blocks replay"},
+		{"c: a fault of a later release", PGQ_PROBLEM_PAUSED - 1, 3, "</strong>. </li>"},
+		{"c: a fault of a much later release", 200, 3, "</strong>. </li>"},
+		{"a: a leader change lost logical replication slot x: files are missing or damaged", PGQ_PROBLEM_LOST_SLOT, 1, "forget_lost_slot"},
 	};
 
 	/* Only the standby itself knows these reasons why it cannot be elected. */
 	static const char *const obstacles[] = {
 		QUORUM_FSYNC_TEXT, QUORUM_HUNG_TEXT, QUORUM_SMART_STOP_TEXT, QUORUM_HISTORY_TEXT, QUORUM_TERMS_TEXT
 	};
+	int			rows = 0;
 
 	fill(2, "b");
 	snprintf(snapshot.view.members[0].member.name, QUORUM_NAME_SIZE, "a");
 	snprintf(snapshot.view.members[1].member.name, QUORUM_NAME_SIZE, "b");
 	snprintf(snapshot.view.members[2].member.name, QUORUM_NAME_SIZE, "c");
-	snapshot.notice[0] = '\0';
+	snapshot.notice = (QuorumReason) {0};
 	for (size_t i = 0; i < sizeof(reports) / sizeof(reports[0]); i++)
 	{
-		snprintf(snapshot.view.leader_report, QUORUM_REASON_SIZE, "%s", reports[i].report);
+		snapshot.view.leader_report = (QuorumReason) {(uint8_t) reports[i].kind, reports[i].member, "other words"};
+		test_claim(PAGE_HAS("Degraded: ", "other words", reports[i].advice), "the kind alone selects the advice");
+
+		/* COMPAT 1.9 */
+		pgq_reason_set(&snapshot.view.leader_report, (PgqProblemKind) QUORUM_REASON_ONLY_TEXT, "%s", reports[i].report);
 		test_claim(PAGE_HAS("Degraded: ", reports[i].report, reports[i].advice), reports[i].report);
 	}
-	snapshot.view.leader_report[0] = '\0';
+	snapshot.view.leader_report = (QuorumReason) {0};
 	for (size_t i = 0; i < sizeof(obstacles) / sizeof(obstacles[0]); i++)
 	{
-		snprintf(snapshot.notice, sizeof(snapshot.notice), "%s", obstacles[i]);
+		pgq_reason_set(&snapshot.notice, (PgqProblemKind) QUORUM_REASON_ONLY_TEXT, "%s", obstacles[i]);
 		test_claim(PAGE_HAS("Degraded: ", "b: ", obstacles[i]),
 				   "a standby that knows that it cannot be elected degrades the cluster");
 	}
-	snapshot.notice[0] = '\0';
+	snapshot.notice = (QuorumReason) {0};
 	snapshot.view.leader = QUORUM_NO_NODE;
 	snapshot.view.members[0].is_leader = snapshot.view.members[0].heard = false;
 	snapshot.view.members[1].member.left_out = true;
@@ -565,10 +575,18 @@ test_problem_kinds(void)
 	snapshot.view.outlook.reachable = 2;
 	test_claim(PAGE_HAS("Down: ", "may lack commits that a has", "Start a."), "the only server that can lead is named");
 	for (int kind = 0; kind < PGQ_PROBLEM_KIND_COUNT; kind++)
-		if (pgq_problem_types[kind].text == NULL ||
-			(pgq_problem_types[kind].reason != NULL &&
-			 (int) pgq_problem_kind_of_reason(pgq_problem_types[kind].reason) != kind))
-			test_claim(false, "every kind has a text, and a reason that no other kind claims");
+	{
+		const char *words = pgq_problem_types[kind].reason;
+		QuorumReason reason;
+
+		pgq_reason_set(&reason, (PgqProblemKind) QUORUM_REASON_ONLY_TEXT, "%s", words != NULL ? words : "");
+		if (words != NULL && (int) pgq_reason_kind(&reason) != kind)
+			test_claim(false, "no other kind claims the words of a kind");
+		rows += pgq_problem_types[kind].text != NULL;
+	}
+	test_claim(rows == 59, "every kind has a text");
+	test_claim(PGQ_PROBLEM_NO_CLONE_SOURCE == 25 && PGQ_PROBLEM_STANDBY_CLUSTER == 73 && PGQ_PROBLEM_COPY == 106 &&
+			   PGQ_PROBLEM_NO_WAL == 139, "the numbers that other members receive have not changed");
 }
 
 /* Test that the metrics count the findings of quorum.check() by topic, including zero counts. */
@@ -669,7 +687,7 @@ main(void)
 	test_witness_without_vote();
 	test_lease_reason();
 	test_verdict();
-	test_verdict_of_follower();
+	test_verdict_without_leadership();
 	test_problem_kinds();
 	test_findings();
 	test_failovers();

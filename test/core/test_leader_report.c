@@ -8,6 +8,23 @@
 
 static TestHost host;
 
+/* Return a report with this text and, unless that is empty, a kind and a member. */
+static QuorumReason
+report(const char *text)
+{
+	QuorumReason reason = {text[0] != '\0' ? 7 : 0, text[0] != '\0' ? 3 : 0, ""};
+
+	quorum_text_copy(reason.text, text, QUORUM_REASON_SIZE);
+	return reason;
+}
+
+static bool
+is_report(const QuorumReason *reason, const char *text)
+{
+	return strcmp(reason->text, text) == 0 && reason->kind == report(text).kind &&
+		reason->member == report(text).member;
+}
+
 /* Let the leader serve for the given time, and count its status messages with this text. */
 static int
 count_reports(QuorumTime time, const char *text)
@@ -20,7 +37,7 @@ count_reports(QuorumTime time, const char *text)
 
 		(void) test_tick_at(&host, host.now.mono + 50 * MS);
 		status = test_sent(&host, QUORUM_MSG_STATUS);
-		count += status != NULL && strcmp(status->reason, text) == 0;
+		count += status != NULL && is_report(&status->reason, text);
 		for (QuorumNodeId id = 2; id <= 3; id++)
 		{
 			QuorumMessage ack = test_ack(&host, id, host.node.hard.term, host.facts.position.lsn);
@@ -35,15 +52,18 @@ count_reports(QuorumTime time, const char *text)
 static void
 test_leader(void)
 {
+	static QuorumView view;
 	int			count;
 
 	test_lead(&host, 2000);
 	test_claim(count_reports(5000 * MS, "") == 0 && host.view.gate_open, "a healthy leader sends no report");
-	quorum_text_copy(host.facts.reason, PROBLEM, QUORUM_REASON_SIZE);
+	host.facts.reason = report(PROBLEM);
 	(void) test_facts(&host);
 	count = count_reports(10000 * MS, PROBLEM);
 	test_claim(count >= 5 && count <= 10, "a problem is repeated, at most once a second");
-	host.facts.reason[0] = '\0';
+	quorum_view(&host.node, &view);
+	test_claim(is_report(&view.members[0].reason, ""), "the leader does not take its report for its own problem");
+	host.facts.reason = report("");
 	(void) test_facts(&host);
 	test_claim(count_reports(5000 * MS, "") == 1, "its end is sent once");
 }
@@ -57,7 +77,7 @@ receive(QuorumMessageType type, QuorumNodeId from, bool gate_open, const char *t
 	message.role = QUORUM_ROLE_LEADER;
 	message.lease_us = LEASE;
 	message.gate_open = gate_open;
-	quorum_text_copy(message.reason, text, QUORUM_REASON_SIZE);
+	message.reason = report(text);
 	(void) test_message(&host, &message);
 }
 
@@ -67,7 +87,7 @@ shows(const char *text)
 	static QuorumView view;
 
 	quorum_view(&host.node, &view);
-	return view.leader == 2 && strcmp(view.leader_report, text) == 0;
+	return view.leader == 2 && is_report(&view.leader_report, text);
 }
 
 static void

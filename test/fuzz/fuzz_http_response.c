@@ -148,9 +148,9 @@ fill(HttpSnapshot *s, HttpLiveStatus *live)
 	view->member_count = (int) (number(1) % (QUORUM_MAX_NODES + 1));
 	view->leader = (QuorumNodeId) (number(1) % (QUORUM_MAX_NODES + 1));
 	text(s->name, sizeof(s->name));
-	text(s->notice + NOTICE_LENGTH, sizeof(s->notice) - NOTICE_LENGTH);
-	if (s->notice[NOTICE_LENGTH] != '\0')
-		memcpy(s->notice, NOTICE, NOTICE_LENGTH);
+	text(s->notice.text + NOTICE_LENGTH, sizeof(s->notice.text) - NOTICE_LENGTH);
+	if (s->notice.text[NOTICE_LENGTH] != '\0')
+		memcpy(s->notice.text, NOTICE, NOTICE_LENGTH);
 	fill_members(s);
 	fill_story(s);
 }
@@ -170,8 +170,8 @@ static void
 tame(HttpSnapshot *s)
 {
 	tame_one(s->name);
-	if (s->notice[0] != '\0')
-		s->notice[NOTICE_LENGTH] = '\0';
+	if (s->notice.text[0] != '\0')
+		s->notice.text[NOTICE_LENGTH] = '\0';
 	for (int i = 0; i < s->view.member_count; i++)
 	{
 		tame_one(s->view.members[i].member.name);

@@ -27,7 +27,7 @@ check_fields(const QuorumMessage *message)
 	fuzz_require(message->gossip_count >= 0 && message->gossip_count <= QUORUM_MAX_NODES);
 	for (int i = 0; i < message->gossip_count; i++)
 		fuzz_require(message->gossip[i].heard_ago_us >= 0);
-	fuzz_require(memchr(message->reason, '\0', sizeof(message->reason)) != NULL);
+	fuzz_require(memchr(message->reason.text, '\0', sizeof(message->reason.text)) != NULL);
 	check_set(&message->members);
 }
 

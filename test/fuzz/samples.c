@@ -100,7 +100,7 @@ sample_message(QuorumMessage *message, QuorumMessageType type, bool full)
 	message->system_identifier = fuzz_some(0, UINT64_MAX);
 	message->node_id = (QuorumNodeId) fuzz_some(1, 15);
 	message->accepted = fuzz_some(0, 1) == 1;
-	sample_text(message->reason, 'r', QUORUM_REASON_SIZE, full);
+	sample_text(message->reason.text, 'r', QUORUM_REASON_SIZE, full);
 	sample_set(&message->members, full);
 }
 

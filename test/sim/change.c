@@ -66,7 +66,7 @@ refuse(Sim *sim, SimNode *node, const QuorumMessage *invite)
 	answer.type = QUORUM_MSG_INVITE_REPLY;
 	answer.from = node->id;
 	answer.to = invite->from;
-	strcpy(answer.reason, "it does not want to");
+	strcpy(answer.reason.text, "it does not want to");
 	sim_trace(sim, node, "refuses its invitation");
 	sim_send(sim, node, &answer);
 }

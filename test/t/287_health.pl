@@ -194,6 +194,7 @@ wait_until(
 		  if ask(1, 'SELECT count(*) < 20 FROM pg_ls_archive_statusdir()') eq 't';
 		return ask(1, 'SELECT reason FROM quorum.status') =~ /^the WAL archive fails/;
 	});
+is(ask(1, 'SELECT reason_kind FROM quorum.status'), 7, 'the command gets the kind PGQ_PROBLEM_ARCHIVE');
 all_report('the archive fails', qr/n1: the WAL archive fails/, 1 .. 3);
 ($rc, $out) = on(2, 'check');
 like("$rc $out", qr/^1 FAIL n1: the WAL archive fails/, '... check names it');

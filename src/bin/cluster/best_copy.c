@@ -61,8 +61,8 @@ list_members_ahead(const Survey *survey, const Member *member)
 		if (other != member && has_running_copy(other) &&
 			(!is_wal_end_known(other) || member_has_more_wal(other, member) ||
 			 pgq_parse_lsn(other->lsn) > pgq_parse_lsn(member->lsn) ||
-			 (pgq_problem_kind_of_reason(other->reason) == PGQ_PROBLEM_KEPT_COMMITS &&
-			  pgq_problem_kind_of_reason(member->reason) != PGQ_PROBLEM_KEPT_COMMITS)))
+			 (endpoint_reason_kind(other->endpoint) == PGQ_PROBLEM_KEPT_COMMITS &&
+			  endpoint_reason_kind(member->endpoint) != PGQ_PROBLEM_KEPT_COMMITS)))
 			names = names == NULL ? other->name : psprintf("%s, %s", names, other->name);
 	}
 	return names;

@@ -136,6 +136,7 @@ fill_member_health(Survey *survey, const Member *member, PgqMemberHealth *info)
 {
 	bool		electable = is_true(member_get_members_view_column(member, "electable"));
 	const char *reported = member_get_members_view_column(member, "reason");
+	PgqProblemKind reported_kind = result_reason_kind(member->reporter->results[1], member->row);
 
 	info->name = member->name;
 	info->votes = strcmp(member->kind, "learner") != 0;
@@ -150,18 +151,27 @@ fill_member_health(Survey *survey, const Member *member, PgqMemberHealth *info)
 	info->state_unreadable = survey->leader != NULL && has_unreadable_state(member);
 	fill_session_error(survey, member, info);
 	if (!electable && strcmp(member->kind, "voter") == 0)
+	{
 		info->unelectable_reason = reported;
-	info->own_reason = strcmp(member->kind, "witness") == 0 ? member->reason :
-		member_get_status_view_column(member, "reason");
+		info->unelectable_kind = reported_kind;
+	}
+	info->own_reason = member_get_status_view_column(member, "reason");
+	info->own_kind = endpoint_reason_kind(member->endpoint);
 	if (member->endpoint == NULL &&
-		(electable || pgq_problem_kind_of_reason(reported) == PGQ_PROBLEM_STARTING ||
-		 pgq_problem_kind_of_reason(reported) == PGQ_PROBLEM_KEPT_COMMITS))
+		(electable || strcmp(member->kind, "witness") == 0 || reported_kind == PGQ_PROBLEM_STARTING ||
+		 reported_kind == PGQ_PROBLEM_KEPT_COMMITS))
+	{
 		info->own_reason = reported;
+		info->own_kind = reported_kind;
+	}
 
 	/* No member may have reported this yet.  The SQLSTATE is the same as with hot_standby = off. */
 	if (info->own_reason == NULL && member->error != NULL &&
 		strstr(member->error, "not yet accepting connections") != NULL)
+	{
 		info->own_reason = PGQ_STARTING_TEXT;
+		info->own_kind = PGQ_PROBLEM_STARTING;
+	}
 	if (info->votes && info->reachable)
 		survey->voters_reachable++;
 	if (survey->leader != NULL && member->reachable && electable &&
@@ -309,27 +319,26 @@ strip_fractional_seconds(const char *timestamp)
 }
 
 /*
- * Return the reason that the reference member reports, or else that of a member that waits for an
- * operator.  A member that was down during the pre-vote (rule E17) may not know of that wait.  A
- * report of lost WAL comes first, because a learner may not know of it.
+ * Return the server whose reason explains the lack of a leader: the reference member, or else one
+ * that waits for an operator.  A member that was down during the pre-vote (rule E17) may not know
+ * of that wait.  A report of lost WAL comes first, because a learner may not know of it.
  */
-static const char *
-find_no_leader_reason(const Survey *survey)
+static const Endpoint *
+find_no_leader_reporter(const Survey *survey)
 {
-	const char *reason = result_field(survey->reference->results[0], 0, "reason");
+	const Endpoint *best = survey->reference;
 
 	for (int i = 0; i < survey->count; i++)
 	{
-		const Member *member = &survey->members[i];
-		PgqProblemKind kind = member->endpoint == NULL ? PGQ_PROBLEM_OTHER :
-			pgq_problem_kind_of_reason(member->reason);
+		const Endpoint *e = survey->members[i].endpoint;
+		PgqProblemKind kind = endpoint_reason_kind(e);
 
-		if (kind == PGQ_PROBLEM_WAL_LOST && pgq_problem_kind_of_reason(reason) != kind)
-			return member->reason;
-		if (kind == PGQ_PROBLEM_AWAITS_FAILOVER && (reason == NULL || reason[0] == '\0'))
-			reason = member->reason;
+		if (kind == PGQ_PROBLEM_WAL_LOST && endpoint_reason_kind(best) != kind)
+			return e;
+		if (kind == PGQ_PROBLEM_AWAITS_FAILOVER && endpoint_status_field(best, "reason") == NULL)
+			best = e;
 	}
-	return reason;
+	return best;
 }
 
 /*
@@ -345,8 +354,8 @@ survey_evaluate_health(Survey *survey)
 	const char *voters = result_field(status, 0, "voters");
 	const char *quorum = result_field(status, 0, "quorum");
 	const char *automatic = result_field(status, 0, "automatic_failover");
-	const char *reason = find_no_leader_reason(survey);
-	PgqProblemKind own_problem = pgq_problem_kind_of_reason(reason);
+	const Endpoint *reporter = find_no_leader_reporter(survey);
+	PgqProblemKind own_problem = endpoint_reason_kind(reporter);
 
 	memset(&cluster, 0, sizeof(cluster));
 	survey->voters_reachable = survey->electable = 0;
@@ -369,7 +378,10 @@ survey_evaluate_health(Survey *survey)
 	cluster.leader = survey->leader != NULL ? survey->leader->name : NULL;
 	cluster.serves = survey->leader != NULL && !member_leads_without_clients(survey->leader);
 	if (survey->leader == NULL)
-		cluster.no_leader_reason = reason;
+	{
+		cluster.no_leader_reason = endpoint_status_field(reporter, "reason");
+		cluster.no_leader_kind = own_problem;
+	}
 	else
 		cluster.fatal_zone = result_field(survey->leader->reporter->results[0], 0, "fatal_zone");
 	survey->lost_wal = own_problem == PGQ_PROBLEM_WAL_LOST;
@@ -384,7 +396,7 @@ survey_evaluate_health(Survey *survey)
 		if (health->problems[i].member != NULL)
 			attach_member_problem(survey, &health->problems[i]);
 	if (survey->leader != NULL &&
-		pgq_problem_kind_of_reason(survey->leader->reason) == PGQ_PROBLEM_STANDBY_CLUSTER)
+		endpoint_reason_kind(survey->leader->endpoint) == PGQ_PROBLEM_STANDBY_CLUSTER)
 		pgq_report_add(health, PGQ_PROBLEM_STANDBY_CLUSTER, survey->leader->name, NULL);
 	if (survey->leader == NULL && survey->removed == NULL && is_majority_down(survey, own_problem))
 		best_copy_advise(survey, PGQ_PROBLEM_MAJORITY_LOST);

@@ -33,7 +33,15 @@ find_in_reported_reasons(const Survey *survey, const Member *member, const char 
 bool
 member_release_is_rejected(const Survey *survey, const Member *member)
 {
-	return find_in_reported_reasons(survey, member, PGQ_OUTDATED_TEXT) != NULL;
+	for (int i = 0; i < survey->count; i++)
+	{
+		const Endpoint *e = survey->members[i].endpoint;
+		int			row = e != NULL ? endpoint_find_member_row(e, member) : -1;
+
+		if (row >= 0 && result_reason_kind(e->results[1], row) == PGQ_PROBLEM_OUTDATED)
+			return true;
+	}
+	return false;
 }
 
 /* Return our connection to the member if we may query its release and the survey has not. */

@@ -21,21 +21,20 @@ replay_delay_string(void)
 }
 
 /*
- * Write a short description of this delayed standby's replay state into buffer, which must have
- * QUORUM_REASON_SIZE bytes.
+ * Set *reason to the replay state of this delayed standby.
  */
 void
-pgq_delayed_describe_replay_state(char *buffer)
+pgq_delayed_describe_replay_state(QuorumReason *reason)
 {
 	int			stalled_s = pgq_delayed_replay_stalled_seconds();
 
 	if (stalled_s > 0)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_REPLAY_STALLED_TEXT " for %d s", stalled_s);
+		pgq_reason_set(reason, PGQ_PROBLEM_REPLAY_STALLED, PGQ_REPLAY_STALLED_TEXT " for %d s", stalled_s);
 	else if (pg_atomic_read_u32(&pgq_delayed->low_disk_space) != 0 &&
 			 pg_atomic_read_u64(&pgq_delayed->stop_lsn) == 0)
-		strlcpy(buffer, "replays its WAL without delay: disk space is low", QUORUM_REASON_SIZE);
+		pgq_reason_set(reason, PGQ_PROBLEM_OTHER, "replays its WAL without delay: disk space is low");
 	else
-		snprintf(buffer, QUORUM_REASON_SIZE, "replays its WAL %s late", replay_delay_string());
+		pgq_reason_set(reason, PGQ_PROBLEM_OTHER, "replays its WAL %s late", replay_delay_string());
 }
 
 /*

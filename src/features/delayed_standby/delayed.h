@@ -66,7 +66,7 @@ pgq_delayed_is_active(void)
 
 /* ---- check_delayed.c ------------------------------------------------------ */
 
-extern void pgq_delayed_describe_replay_state(char *buffer);
+extern void pgq_delayed_describe_replay_state(QuorumReason *reason);
 
 extern void pgq_check_delayed_standby(PgqReportFinding found, const QuorumView *view);
 

@@ -19,6 +19,7 @@
 #include "base/guc.h"
 #include "base/history.h"
 #include "commit/commit_gate_and_lease.h"
+#include "core/quorum_members.h"
 #include "core/quorum_words.h"
 #include "http/http.h"
 #include "http_monitor.h"
@@ -45,19 +46,19 @@ typedef struct ProblemRecord
 } ProblemRecord;
 
 /* Results of the last tick: this server's own problem, and on a leader that of any member. */
-static char own_problem[QUORUM_REASON_SIZE];
-static char member_problem[QUORUM_REASON_SIZE];
+static QuorumReason own_problem;
+static QuorumReason member_problem;
 
 /* Classify the health of the cluster that this server leads.  "reason" is its status reason. */
 static void
-classify_cluster(const QuorumView *view, const char *reason, PgqHealthReport *report)
+classify_cluster(const QuorumView *view, const QuorumReason *reason, PgqHealthReport *report)
 {
 	static HttpSnapshot snapshot;
 	HttpLiveStatus live = {.serves = true};
 
 	snapshot.is_member = true;
 	snapshot.view = *view;
-	strlcpy(snapshot.notice, reason, sizeof(snapshot.notice));
+	snapshot.notice = *reason;
 	quorum_lacks_text(view->outlook.lacks & QUORUM_DEGRADED_SEVERE, snapshot.successor_problems,
 					  sizeof(snapshot.successor_problems));
 	pgq_monitor_collect_member_stats(&snapshot);
@@ -65,23 +66,22 @@ classify_cluster(const QuorumView *view, const char *reason, PgqHealthReport *re
 }
 
 /*
- * Return the problem that the other members must learn from the leader, or an empty string.  That
- * is the leader's own problem, or otherwise the first one of a reachable member.
+ * Set member_problem, which must be empty, to what the other members must learn from the leader.
+ * That is the leader's own problem, or otherwise the first one of a reachable member.
  */
-static const char *
-choose_problem_for_peers(const PgqHealthReport *report)
+static void
+choose_problem_for_peers(const QuorumView *view, const PgqHealthReport *report)
 {
-	const char *chosen = "";
-
 	for (int i = 0; i < report->member_problem_count; i++)
 	{
 		const PgqProblem *problem = &report->problems[i];
 
-		if (problem->member != NULL && problem->kind != PGQ_PROBLEM_UNREACHABLE &&
-			(chosen[0] == '\0' || problem->member == report->leader))
-			chosen = problem->text;
+		if (problem->member == NULL || problem->kind == PGQ_PROBLEM_UNREACHABLE ||
+			(member_problem.member != QUORUM_NO_NODE && problem->member != report->leader))
+			continue;
+		pgq_reason_set(&member_problem, problem->kind, "%s", problem->text);
+		member_problem.member = quorum_view_find_name(view, problem->member)->member.id;
 	}
-	return chosen;
 }
 
 /* Log that the cluster is degraded, with the advice for its first problem. */
@@ -222,36 +222,31 @@ void
 pgq_log_cluster_health_if_changed(const QuorumView *view)
 {
 	static PgqHealthReport report;
-	char		buffer[QUORUM_REASON_SIZE];
-	const char *reason;
+	QuorumReason reason;
 	PgqProblemKind kind;
 
 	if (XLogArchivingActive())
 		pgstat_clear_snapshot();	/* the archiver's statistics are cached otherwise */
-	reason = pgq_reason_for_node_status(view, buffer);
-	kind = pgq_problem_kind_of_reason(reason);
-	record_unreadable_archive(view, kind, reason);
-	own_problem[0] = '\0';
+	(void) pgq_reason_for_node_status(view, &reason);
+	kind = pgq_reason_kind(&reason);
+	record_unreadable_archive(view, kind, reason.text);
+	own_problem = member_problem = (QuorumReason) {0};
 
 	/* A certificate problem comes from QuorumFacts.reason; copied back, it would never end. */
 	if (pgq_problem_degrades_member(kind) && kind != PGQ_PROBLEM_UNFOLLOWABLE)
-		strlcpy(own_problem, reason, sizeof(own_problem));
-	member_problem[0] = '\0';
+		own_problem = reason;
 	if (view->role != QUORUM_ROLE_LEADER || !pgq_gate_is_open())
 		return;
-	classify_cluster(view, reason, &report);
-	strlcpy(member_problem, choose_problem_for_peers(&report), sizeof(member_problem));
+	classify_cluster(view, &reason, &report);
+	choose_problem_for_peers(view, &report);
 	record_problems(view, &report);
 	if (view->outlook.voters >= VOTERS_MIN)
 		log_stable_change(view, &report);
 }
 
-/*
- * Return the text for QuorumFacts.reason as of the last tick, or an empty string.  Called in the
- * quorum worker.
- */
-const char *
-pgq_health_get_problem_text_for_peers(bool is_primary)
+/* Return QuorumFacts.reason as of the last tick.  Called in the quorum worker. */
+const QuorumReason *
+pgq_health_get_problem_for_peers(bool is_primary)
 {
-	return is_primary ? member_problem : own_problem;
+	return is_primary ? &member_problem : &own_problem;
 }

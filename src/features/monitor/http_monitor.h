@@ -83,6 +83,6 @@ extern bool pgq_monitor_classify_health(QuorumView *view, PgqHealthReport *repor
 
 extern void pgq_log_cluster_health_if_changed(const QuorumView *view);
 
-extern const char *pgq_health_get_problem_text_for_peers(bool is_primary);
+extern const QuorumReason *pgq_health_get_problem_for_peers(bool is_primary);
 
 #endif							/* PGQ_HTTP_MONITOR_H */

@@ -349,19 +349,11 @@ collect_check_findings(HttpSnapshot *snapshot)
 static void
 collect_status_reasons(HttpSnapshot *snapshot)
 {
-	char		buffer[QUORUM_REASON_SIZE];
-
-	strlcpy(snapshot->notice,
-			pgq_reason_for_node_status(snapshot->is_member ? &snapshot->view : NULL, buffer),
-			sizeof(snapshot->notice));
+	(void) pgq_reason_for_node_status(snapshot->is_member ? &snapshot->view : NULL,
+									  &snapshot->notice);
 	for (int i = 0; snapshot->is_member && i < snapshot->view.member_count; i++)
-	{
-		const char *reason = pgq_reason_not_electable(&snapshot->view, &snapshot->view.members[i],
-													  buffer);
-
-		strlcpy(snapshot->members[i].unelectable_reason, reason != NULL ? reason : "",
-				sizeof(snapshot->members[i].unelectable_reason));
-	}
+		(void) pgq_reason_not_electable(&snapshot->view, &snapshot->view.members[i],
+										&snapshot->members[i].unelectable_reason);
 }
 
 /* Fill in what the health classification needs besides the view and the status reasons. */

@@ -46,7 +46,8 @@ pgq_rolling_member_is_healthy(const QuorumView *view, const QuorumMemberView *me
 	static QuorumNodeId id;		/* member that target_lsn was recorded for */
 	static uint64 boot_nonce;
 	static XLogRecPtr target_lsn;	/* our flush LSN when we first saw this boot_nonce */
-	const char *problem = pgq_reason_not_electable(view, member, reason);
+	QuorumReason buffer;
+	const char *problem = pgq_reason_not_electable(view, member, &buffer);
 
 	if (member->is_self)
 		return true;
@@ -63,8 +64,7 @@ pgq_rolling_member_is_healthy(const QuorumView *view, const QuorumMemberView *me
 		return true;
 	if (problem == NULL || member->member.kind == QUORUM_LEARNER)
 		problem = member->stream_term != view->term ? "it does not stream" : "it has not caught up";
-	if (problem != reason)
-		strlcpy(reason, problem, QUORUM_REASON_SIZE);
+	strlcpy(reason, problem, QUORUM_REASON_SIZE);
 	return false;
 }
 

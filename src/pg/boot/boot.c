@@ -120,8 +120,8 @@ publish_persistent_state(PgqShared *shared)
 	if (IsBinaryUpgrade)
 		return;
 	shared->boot_membership =
-		pgq_restored_detect_and_adjust_membership(pgq_state_read(&hard, shared->notice), &hard,
-												  shared->notice);
+		pgq_restored_detect_and_adjust_membership(pgq_state_read(&hard, shared->notice.text), &hard,
+												  shared->notice.text);
 	if (shared->boot_membership != PGQ_MEMBER)
 		return;
 
@@ -137,7 +137,7 @@ publish_persistent_state(PgqShared *shared)
 	 * postmaster started.
 	 */
 	pgq_guc_override_replication_settings(hard.node_id);
-	if (pgq_boot_check_member_settings(shared->notice))
+	if (pgq_boot_check_member_settings(shared->notice.text))
 		shared->boot_node_id = hard.node_id;
 	else
 		shared->boot_membership = PGQ_MISCONFIGURED;

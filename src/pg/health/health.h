@@ -180,7 +180,7 @@ extern void pgq_health_replace_unprintable(char *text);
 
 extern void pgq_health_describe_worst_fault_cause(QuorumDegradation faults, char *cause);
 
-extern void pgq_health_describe_faults(QuorumDegradation faults, char *text);
+extern void pgq_health_describe_faults(QuorumDegradation faults, QuorumReason *reason);
 
 extern PGDLLEXPORT void pgq_inspection_main(Datum arg);
 

@@ -192,15 +192,16 @@ pgq_health_describe_worst_fault_cause(QuorumDegradation faults, char *cause)
 	pgq_health_replace_unprintable(cause);
 }
 
-/*
- * Write this server's faults and their cause into "text" (QUORUM_REASON_SIZE bytes).  The result is
- * empty if "faults" is 0.
- */
+/* Set *reason to this server's faults and their cause.  It is empty if "faults" is 0. */
 void
-pgq_health_describe_faults(QuorumDegradation faults, char *text)
+pgq_health_describe_faults(QuorumDegradation faults, QuorumReason *reason)
 {
 	char		cause[QUORUM_REASON_SIZE];
+	char	   *text = reason->text;
 
+	reason->kind = (faults & QUORUM_DEGRADED_DAMAGE) != 0 ? PGQ_PROBLEM_DAMAGE :
+		(faults & QUORUM_DEGRADED_LIMIT) != 0 ? PGQ_PROBLEM_LIMIT :
+		(faults & QUORUM_DEGRADED_COLLATION) != 0 ? PGQ_PROBLEM_COLLATION : PGQ_PROBLEM_OTHER;
 	quorum_lacks_text(faults, text, QUORUM_REASON_SIZE);
 	if (faults == 0)
 		return;

@@ -288,10 +288,10 @@ pgq_lost_slots_get_names(void)
 }
 
 /*
- * If this leader has lost slots, write its status reason to "buffer" (QUORUM_REASON_SIZE bytes).
+ * If this leader has lost slots, set *reason.
  */
 void
-pgq_lost_slots_describe(char *buffer)
+pgq_lost_slots_describe(QuorumReason *reason)
 {
 	NameData	name;
 	int			count;
@@ -301,10 +301,10 @@ pgq_lost_slots_describe(char *buffer)
 	name = shared->first_lost;
 	SpinLockRelease(&shared->mutex);
 	if (count == 1)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_LOST_SLOT_TEXT " \"%s\"", NameStr(name));
+		pgq_reason_set(reason, PGQ_PROBLEM_LOST_SLOT, PGQ_LOST_SLOT_TEXT " \"%s\"", NameStr(name));
 	else if (count > 1)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_LOST_SLOT_TEXT " \"%s\" and %d more",
-				 NameStr(name), count - 1);
+		pgq_reason_set(reason, PGQ_PROBLEM_LOST_SLOT, PGQ_LOST_SLOT_TEXT " \"%s\" and %d more",
+					   NameStr(name), count - 1);
 }
 
 /* On the leader, remove a lost slot from the list.  Returns false if it is not listed as lost. */

@@ -23,11 +23,11 @@ PG_FUNCTION_INFO_V1(pgq_failover);
 static void
 report_no_leader(const QuorumView *view)
 {
-	char		buffer[QUORUM_REASON_SIZE];
-	const char *reason = pgq_reason_for_node_status(view, buffer);
+	QuorumReason buffer;
+	const char *reason = pgq_reason_for_node_status(view, &buffer);
 
 	if (!view->electable)
-		reason = view->not_electable;
+		reason = view->not_electable.text;
 	else if (reason[0] == '\0' || view->awaits_failover)
 		reason = "too few voters are reachable, or another member has more WAL";
 	ereport(ERROR,

@@ -123,9 +123,9 @@ pgq_raise_error_if_member_not_ready(QuorumNodeId id)
 		detail = psprintf("It does not answer at %s:%u", found->member.host, found->member.quorum_port);
 		hint = quorum_refusal_words(QUORUM_REFUSAL_NO_ANSWER)->hint;
 	}
-	else if (found->reason[0] != '\0')
+	else if (found->reason.text[0] != '\0')
 	{
-		detail = psprintf("It reports: %s", found->reason);
+		detail = psprintf("It reports: %s", found->reason.text);
 		hint = "Correct the cause; the member keeps trying. It connects with its own quorum.conninfo, "
 			"and ignores primary_conninfo.";
 	}

@@ -6,8 +6,7 @@
  * a standby does not count toward the commit quorum.  Runs in the backend that reads a view or
  * calls quorum.check().
  *
- * The describe_ functions write to a buffer of QUORUM_REASON_SIZE bytes, and leave it unchanged if
- * their condition does not apply.
+ * The describe_ functions set a reason, or leave it unchanged if their condition does not apply.
  */
 #include "sql.h"
 
@@ -34,11 +33,17 @@
 
 #define MEGABYTES(bytes)	((unsigned int) ((bytes) / (1024 * 1024) + 1))	/* rounded up */
 
-static void
-describe_pause(const QuorumView *view, char *buffer)
+static bool
+is_empty(const QuorumReason *reason)
 {
-	snprintf(buffer, QUORUM_REASON_SIZE, "%s until %s", QUORUM_PAUSED_TEXT,
-			 timestamptz_to_str(pgq_unix_us_to_timestamptz(view->paused_until)));
+	return reason->text[0] == '\0';
+}
+
+static void
+describe_pause(const QuorumView *view, QuorumReason *reason)
+{
+	pgq_reason_set(reason, PGQ_PROBLEM_PAUSED, "%s until %s", QUORUM_PAUSED_TEXT,
+				   timestamptz_to_str(pgq_unix_us_to_timestamptz(view->paused_until)));
 }
 
 /*
@@ -46,7 +51,7 @@ describe_pause(const QuorumView *view, char *buffer)
  * member set, to which the other members connect.
  */
 static void
-describe_address_mismatch(const QuorumView *view, char *buffer)
+describe_address_mismatch(const QuorumView *view, QuorumReason *reason)
 {
 	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
 	char		host[QUORUM_HOST_SIZE];
@@ -55,9 +60,9 @@ describe_address_mismatch(const QuorumView *view, char *buffer)
 	if (self == NULL || !pgq_guc_split_address(pgq_address, host, &port) ||
 		(strcmp(host, self->member.host) == 0 && port == self->member.quorum_port))
 		return;
-	snprintf(buffer, QUORUM_REASON_SIZE,
-			 PGQ_ADDRESS_MISMATCH_TEXT " %.60s, but the cluster expects this member at %.60s:%u",
-			 pgq_address, self->member.host, self->member.quorum_port);
+	pgq_reason_set(reason, PGQ_PROBLEM_ADDRESS_MISMATCH,
+				   PGQ_ADDRESS_MISMATCH_TEXT " %.60s, but the cluster expects this member at %.60s:%u",
+				   pgq_address, self->member.host, self->member.quorum_port);
 }
 
 /*
@@ -65,7 +70,7 @@ describe_address_mismatch(const QuorumView *view, char *buffer)
  * this term.  That voter's own status gives the cause.
  */
 static void
-describe_closed_gate(const QuorumView *view, char *buffer)
+describe_closed_gate(const QuorumView *view, QuorumReason *reason)
 {
 	for (int i = 0; i < view->member_count; i++)
 	{
@@ -75,12 +80,12 @@ describe_closed_gate(const QuorumView *view, char *buffer)
 		if (!member->is_self && member->heard && member->member.kind == QUORUM_VOTER &&
 			member->stream_term != view->term && view->phase == QUORUM_PHASE_PRIMARY)
 		{
-			snprintf(buffer, QUORUM_REASON_SIZE, "accepts no writes yet: %s %.70s",
-					 member->member.name,
-					 member->replay.must_wait ? pgq_reason_for_replay(member, replay) :
-					 pgq_lag_of_member(view, member).cause == QUORUM_LAG_RECEIVING ?
-					 "is still receiving the WAL of the previous leader" :
-					 "is running but does not stream; see its reason");
+			pgq_reason_set(reason, PGQ_PROBLEM_OTHER, "accepts no writes yet: %s %.70s",
+						   member->member.name,
+						   member->replay.must_wait ? pgq_reason_for_replay(member, replay) :
+						   pgq_lag_of_member(view, member).cause == QUORUM_LAG_RECEIVING ?
+						   "is still receiving the WAL of the previous leader" :
+						   "is running but does not stream; see its reason");
 			return;
 		}
 	}
@@ -108,13 +113,13 @@ pgq_member_is_claimed_by_two_servers(const QuorumView *view, const QuorumMemberV
 }
 
 static void
-describe_duplicated_member(const QuorumView *view, char *buffer)
+describe_duplicated_member(const QuorumView *view, QuorumReason *reason)
 {
 	for (int i = 0; i < view->member_count; i++)
 	{
 		if (pgq_member_is_claimed_by_two_servers(view, &view->members[i]))
-			snprintf(buffer, QUORUM_REASON_SIZE, PGQ_DUPLICATE_ID_TEXT " %s",
-					 view->members[i].member.name);
+			pgq_reason_set(reason, PGQ_PROBLEM_DUPLICATE_ID, PGQ_DUPLICATE_ID_TEXT " %s",
+						   view->members[i].member.name);
 	}
 }
 
@@ -124,7 +129,7 @@ describe_duplicated_member(const QuorumView *view, char *buffer)
  * "pg_quorum check" and quorum.check().
  */
 static void
-describe_missing_voters(const QuorumView *view, char *buffer)
+describe_missing_voters(const QuorumView *view, QuorumReason *reason)
 {
 	const QuorumMemberView *lost[QUORUM_MAX_NODES];
 	const QuorumOutlook *forecast = &view->outlook;
@@ -132,6 +137,7 @@ describe_missing_voters(const QuorumView *view, char *buffer)
 	const char *last = missing == 1 ? " or " : " and ";
 	int			count = 0;
 	int			wrong_secret_count = 0;
+	char	   *buffer = reason->text;
 
 	if (view->leader != QUORUM_NO_NODE || missing <= 0)
 		return;
@@ -148,10 +154,10 @@ describe_missing_voters(const QuorumView *view, char *buffer)
 			lost[at] = lost[at - 1];
 		lost[at] = member;
 	}
-	snprintf(buffer, QUORUM_REASON_SIZE,
-			 "%u of %u voters %s reachable, %u " PGQ_TOO_FEW_VOTERS_TEXT ": %s",
-			 forecast->reachable, forecast->voters, forecast->reachable == 1 ? "is" : "are",
-			 forecast->needed, wrong_secret_count == count ? "another secret is in use on " : "start ");
+	pgq_reason_set(reason, PGQ_PROBLEM_TOO_FEW_VOTERS,
+				   "%u of %u voters %s reachable, %u " PGQ_TOO_FEW_VOTERS_TEXT ": %s",
+				   forecast->reachable, forecast->voters, forecast->reachable == 1 ? "is" : "are",
+				   forecast->needed, wrong_secret_count == count ? "another secret is in use on " : "start ");
 	if (wrong_secret_count == count)
 		last = " and ";
 	else if (missing > 1 && missing < count)
@@ -184,7 +190,7 @@ pgq_reason_for_replay(const QuorumMemberView *member, char *buffer)
  * none, the restarted voter with the most WAL (rule P14).
  */
 static void
-describe_awaited_replay(const QuorumView *view, char *buffer)
+describe_awaited_replay(const QuorumView *view, QuorumReason *reason)
 {
 	const QuorumMemberView *awaited = quorum_view_find(view, view->leader);
 	char		replay[QUORUM_REASON_SIZE];
@@ -199,16 +205,16 @@ describe_awaited_replay(const QuorumView *view, char *buffer)
 			awaited = member;
 	}
 	if (awaited != NULL && awaited->replay.bytes > 0 && !view->leader_serves)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_AWAITED_REPLAY_TEXT " %s, which %.50s",
-				 awaited->member.name, pgq_reason_for_replay(awaited, replay));
+		pgq_reason_set(reason, PGQ_PROBLEM_NO_LEADER, PGQ_AWAITED_REPLAY_TEXT " %s, which %.50s",
+					   awaited->member.name, pgq_reason_for_replay(awaited, replay));
 }
 
 /*
  * In manual failover mode, advise starting the last leader, unless it is known to run.  A member
  * that has restarted itself does not know which one led last.
  */
-static const char *
-describe_manual_failover(const QuorumView *view, char *buffer)
+static void
+describe_manual_failover(const QuorumView *view, QuorumReason *reason)
 {
 	char		advice[QUORUM_REASON_SIZE] = "start the last leader, or ";
 	char		replay[QUORUM_REASON_SIZE];
@@ -225,8 +231,8 @@ describe_manual_failover(const QuorumView *view, char *buffer)
 		else if (member->has_returned)
 			advice[0] = '\0';
 	}
-	snprintf(buffer, QUORUM_REASON_SIZE, QUORUM_MANUAL_TEXT ": %.80srun pg_quorum failover", advice);
-	return buffer;
+	pgq_reason_set(reason, PGQ_PROBLEM_AWAITS_FAILOVER,
+				   QUORUM_MANUAL_TEXT ": %.80srun pg_quorum failover", advice);
 }
 
 /*
@@ -234,7 +240,7 @@ describe_manual_failover(const QuorumView *view, char *buffer)
  * Only the leader knows that (rule Q12).
  */
 bool
-pgq_reason_for_slow_failover(const QuorumView *view, char *buffer)
+pgq_reason_for_slow_failover(const QuorumView *view, QuorumReason *reason)
 {
 	const QuorumStall *stall = &view->stall;
 	const QuorumMemberView *member = quorum_view_find(view, stall->member);
@@ -243,31 +249,37 @@ pgq_reason_for_slow_failover(const QuorumView *view, char *buffer)
 	if (!view->outlook.works || member == NULL)
 		return false;
 	if (stall->replays && stall->is_guess)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_STALLED_FAILOVER_TEXT ", because %s must first replay %u MB of WAL, and its replay is %s",
-				 member->member.name, MEGABYTES(stall->bytes),
-				 member->lag.cause >= QUORUM_LAG_BLOCKED ?
-				 quorum_lag_cause_name(member->lag.cause) : "stalled");
+		pgq_reason_set(reason, PGQ_PROBLEM_STALLED_FAILOVER,
+					   PGQ_STALLED_FAILOVER_TEXT ", because %s must first replay %u MB of WAL, and its replay is %s",
+					   member->member.name, MEGABYTES(stall->bytes),
+					   member->lag.cause >= QUORUM_LAG_BLOCKED ?
+					   quorum_lag_cause_name(member->lag.cause) : "stalled");
 	else if (stall->replays)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_SLOW_FAILOVER_TEXT " %u s, because %s must first replay %u MB of WAL",
-				 seconds, member->member.name, MEGABYTES(stall->bytes));
+		pgq_reason_set(reason, PGQ_PROBLEM_SLOW_FAILOVER,
+					   PGQ_SLOW_FAILOVER_TEXT " %u s, because %s must first replay %u MB of WAL",
+					   seconds, member->member.name, MEGABYTES(stall->bytes));
 	else if (stall->is_guess)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_SLOW_RECEIVER_TEXT ", because %s must first receive %u MB of WAL, and no progress has been measured",
-				 member->member.name, MEGABYTES(stall->bytes));
+		pgq_reason_set(reason, PGQ_PROBLEM_SLOW_RECEIVER,
+					   PGQ_SLOW_RECEIVER_TEXT ", because %s must first receive %u MB of WAL, "
+					   "and no progress has been measured",
+					   member->member.name, MEGABYTES(stall->bytes));
 	else
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_SLOW_RECEIVER_TEXT " for about %u s, because %s must first receive %u MB of WAL",
-				 seconds, member->member.name, MEGABYTES(stall->bytes));
+		pgq_reason_set(reason, PGQ_PROBLEM_SLOW_RECEIVER,
+					   PGQ_SLOW_RECEIVER_TEXT " for about %u s, because %s must first receive %u MB of WAL",
+					   seconds, member->member.name, MEGABYTES(stall->bytes));
 	return true;
 }
 
 /* Write a message if WAL replay has been stalled for too long. */
 static void
-describe_stalled_replay(const QuorumMemberView *self, char *buffer)
+describe_stalled_replay(const QuorumMemberView *self, QuorumReason *reason)
 {
 	int			seconds = pgq_replay_stalled_seconds();
 
 	if (seconds > 0)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_REPLAY_STALLED_TEXT " for %u s%s", (unsigned int) seconds,
-				 self != NULL && self->lag.cause == QUORUM_LAG_BLOCKED ? ", because a session blocks replay" : "");
+		pgq_reason_set(reason, PGQ_PROBLEM_REPLAY_STALLED,
+					   PGQ_REPLAY_STALLED_TEXT " for %u s%s", (unsigned int) seconds,
+					   self != NULL && self->lag.cause == QUORUM_LAG_BLOCKED ? ", because a session blocks replay" : "");
 }
 
 /*
@@ -275,71 +287,71 @@ describe_stalled_replay(const QuorumMemberView *self, char *buffer)
  * The other obstacles to reads have their own messages.
  */
 static void
-describe_read_obstacle(const QuorumView *view, const QuorumMemberView *self, char *buffer)
+describe_read_obstacle(const QuorumView *view, const QuorumMemberView *self, QuorumReason *reason)
 {
 	QuorumReadObstacle obstacle = self != NULL ? quorum_read_obstacle(view, self) :
 		QUORUM_READS_FIT;
 
 	if (obstacle == QUORUM_READS_FAULTY && pg_atomic_read_u32(&pgq_shared->queries_suspended) != 0)
-		snprintf(buffer, QUORUM_REASON_SIZE, "not used for reads: %s", "its lock table is full, so it rejects queries");
+		pgq_reason_set(reason, PGQ_PROBLEM_OTHER,
+					   "not used for reads: %s", "its lock table is full, so it rejects queries");
 	else if (obstacle == QUORUM_READS_EXCLUDED || obstacle == QUORUM_READS_PAUSED)
-		snprintf(buffer, QUORUM_REASON_SIZE, "not used for reads: %s",
-				 quorum_read_obstacle_text(obstacle));
+		pgq_reason_set(reason, PGQ_PROBLEM_OTHER, "not used for reads: %s",
+					   quorum_read_obstacle_text(obstacle));
 }
 
 /* Write a message if WAL that waits for archiving is going to fill the disk. */
 static void
-describe_archive_backlog(char *buffer)
+describe_archive_backlog(QuorumReason *reason)
 {
 	char		when[64];
 
 	if (pgq_format_time_until(pgq_archive_secs_until_disk_full(), when, sizeof(when)))
-		snprintf(buffer, QUORUM_REASON_SIZE, pgq_archive_is_failing() ?
-				 PGQ_ARCHIVE_TEXT " fails: the disk will be full %s" :
-				 PGQ_ARCHIVE_TEXT " is behind: the disk will be full %s at the earliest", when);
+		pgq_reason_set(reason, PGQ_PROBLEM_ARCHIVE, pgq_archive_is_failing() ?
+					   PGQ_ARCHIVE_TEXT " fails: the disk will be full %s" :
+					   PGQ_ARCHIVE_TEXT " is behind: the disk will be full %s at the earliest", when);
 }
 
 /* Write a message if this member has failed to read the archive back for some time. */
 static void
-describe_unreadable_archive(char *buffer)
+describe_unreadable_archive(QuorumReason *reason)
 {
 	PgqArchiveReadResult read = pgq_archive_get_read_result();
 
 	if (read.state >= PGQ_ARCHIVE_UNREADABLE)
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_ARCHIVE_READ_TEXT " %s: %s", read.file,
-				 pgq_archive_advice[read.state].remedy);
+		pgq_reason_set(reason, PGQ_PROBLEM_ARCHIVE_READ, PGQ_ARCHIVE_READ_TEXT " %s: %s", read.file,
+					   pgq_archive_advice[read.state].remedy);
 }
 
 /* Write why this standby cannot stream from its leader. */
 static void
-describe_stream_failure(const QuorumView *view, char *buffer)
+describe_stream_failure(const QuorumView *view, QuorumReason *reason)
 {
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	if (view->role != QUORUM_ROLE_LEADER &&
 		(pgq_shared->stream.diverged_term != 0 || pgq_shared->stream.wal_missing_term != 0 ||
 		 (view->leader != QUORUM_NO_NODE && !pgq_shared->stream.connected)))
-		memcpy(buffer, pgq_shared->stream.reason, QUORUM_REASON_SIZE);
+		pgq_stream_get_reason(&pgq_shared->stream, reason);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }
 
 /* Describe damage to this member's data, or else why other members could not follow it. */
 static void
-describe_own_faults(const QuorumView *view, char *buffer)
+describe_own_faults(const QuorumView *view, QuorumReason *reason)
 {
 	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
 
-	pgq_health_describe_faults(pgq_damage_get_degraded_flags(), buffer);
-	if (buffer[0] == '\0' && self != NULL &&
-		pgq_problem_kind_of_reason(self->reason) == PGQ_PROBLEM_UNFOLLOWABLE)
-		strlcpy(buffer, self->reason, QUORUM_REASON_SIZE);
+	pgq_health_describe_faults(pgq_damage_get_degraded_flags(), reason);
+	if (is_empty(reason) && self != NULL && self->reason.kind == PGQ_PROBLEM_UNFOLLOWABLE)
+		*reason = self->reason;
 }
 
 /* Write a reason of the given kind if "cause" is not empty, unless there is a reason already. */
 static void
-describe_probe_failure(PgqProblemKind kind, const char *cause, char *buffer)
+describe_probe_failure(PgqProblemKind kind, const char *cause, QuorumReason *reason)
 {
-	if (buffer[0] == '\0' && cause[0] != '\0')
-		snprintf(buffer, QUORUM_REASON_SIZE, "%s: %s", pgq_problem_types[kind].reason, cause);
+	if (is_empty(reason) && cause[0] != '\0')
+		pgq_reason_set(reason, kind, "%s: %s", pgq_problem_types[kind].reason, cause);
 }
 
 /*
@@ -347,7 +359,7 @@ describe_probe_failure(PgqProblemKind kind, const char *cause, char *buffer)
  * standby is never rewound.
  */
 static void
-describe_failed_probe(const QuorumView *view, char *buffer)
+describe_failed_probe(const QuorumView *view, QuorumReason *reason)
 {
 	const PgqProbeResult *probe = &pgq_shared->probe_result;
 
@@ -359,12 +371,12 @@ describe_failed_probe(const QuorumView *view, char *buffer)
 		if (quorum_view_find(view, failure->id) != NULL &&
 			(failure->stream_failed || !pgq_shared->is_delayed))
 			describe_probe_failure(failure->stream_failed ? PGQ_PROBLEM_CANNOT_FOLLOW :
-								   PGQ_PROBLEM_CANNOT_REWIND, failure->reason, buffer);
+								   PGQ_PROBLEM_CANNOT_REWIND, failure->reason, reason);
 	}
-	describe_probe_failure(PGQ_PROBLEM_CANNOT_RESTART, probe->restart_blocker, buffer);
-	describe_probe_failure(PGQ_PROBLEM_CANNOT_REWIND, probe->rewind_blocker, buffer);
-	describe_probe_failure(PGQ_PROBLEM_CANNOT_CLONE, probe->clone_blocker, buffer);
-	describe_probe_failure(PGQ_PROBLEM_NO_CLONE_SOURCE, probe->backup_blocker, buffer);
+	describe_probe_failure(PGQ_PROBLEM_CANNOT_RESTART, probe->restart_blocker, reason);
+	describe_probe_failure(PGQ_PROBLEM_CANNOT_REWIND, probe->rewind_blocker, reason);
+	describe_probe_failure(PGQ_PROBLEM_CANNOT_CLONE, probe->clone_blocker, reason);
+	describe_probe_failure(PGQ_PROBLEM_NO_CLONE_SOURCE, probe->backup_blocker, reason);
 	LWLockRelease(pgq_shared->lock);
 }
 
@@ -384,160 +396,167 @@ pgq_member_has_rejected_secret(const QuorumView *view, int index)
 
 /* Write a message if this server would reject the next connection from a connected member. */
 static void
-describe_rejected_secret(const QuorumView *view, char *buffer)
+describe_rejected_secret(const QuorumView *view, QuorumReason *reason)
 {
-	for (int i = 0; i < view->member_count && buffer[0] == '\0'; i++)
+	for (int i = 0; i < view->member_count && is_empty(reason); i++)
 	{
 		if (pgq_member_has_rejected_secret(view, i))
-			snprintf(buffer, QUORUM_REASON_SIZE, "%s: %s has another secret",
-					 pgq_problem_types[PGQ_PROBLEM_CANNOT_FOLLOW].reason,
-					 view->members[i].member.name);
+			pgq_reason_set(reason, PGQ_PROBLEM_CANNOT_FOLLOW, "%s: %s has another secret",
+						   pgq_problem_types[PGQ_PROBLEM_CANNOT_FOLLOW].reason,
+						   view->members[i].member.name);
 	}
 }
 
 /* A wrong address explains why no leader is known, so report it before missing voters. */
 static void
-describe_election_obstacle(const QuorumView *view, char *buffer)
+describe_election_obstacle(const QuorumView *view, QuorumReason *reason)
 {
 	if (view->leader == QUORUM_NO_NODE)
-		describe_address_mismatch(view, buffer);
-	if (buffer[0] == '\0')
-		describe_missing_voters(view, buffer);
-	if (buffer[0] == '\0' && pgq_damage_get_degraded_flags() == 0)
-		describe_awaited_replay(view, buffer);
-	if (buffer[0] == '\0' && view->outlook.wal_lost)
-		snprintf(buffer, QUORUM_REASON_SIZE, "%.80s%s" PGQ_WAL_LOST_TEXT,
-				 view->not_electable, !view->electable ? "; " : "");
+		describe_address_mismatch(view, reason);
+	if (is_empty(reason))
+		describe_missing_voters(view, reason);
+	if (is_empty(reason) && pgq_damage_get_degraded_flags() == 0)
+		describe_awaited_replay(view, reason);
+	if (is_empty(reason) && view->outlook.wal_lost)
+		pgq_reason_set(reason, PGQ_PROBLEM_WAL_LOST, "%.80s%s" PGQ_WAL_LOST_TEXT,
+					   view->not_electable.text, !view->electable ? "; " : "");
 }
 
 /* That a learner cannot be elected is normal, and must not hide these problems. */
 static void
-describe_learner_problem(const QuorumView *view, const QuorumMemberView *self, char *buffer)
+describe_learner_problem(const QuorumView *view, const QuorumMemberView *self, QuorumReason *reason)
 {
 	if (!pgq_shared->is_delayed)
-		describe_stalled_replay(self, buffer);
-	if (buffer[0] == '\0')
-		describe_failed_probe(view, buffer);
-	if (buffer[0] == '\0')
-		pgq_bgworker_describe_shortage(buffer);
-	if (buffer[0] == '\0' && !pgq_shared->is_delayed)
-		describe_read_obstacle(view, self, buffer);
+		describe_stalled_replay(self, reason);
+	if (is_empty(reason))
+		describe_failed_probe(view, reason);
+	if (is_empty(reason))
+		pgq_bgworker_describe_shortage(reason);
+	if (is_empty(reason) && !pgq_shared->is_delayed)
+		describe_read_obstacle(view, self, reason);
+}
+
+/* Describe what keeps this member from taking part in a cluster with a leader. */
+static void
+describe_lack_of_leader(const QuorumView *view, QuorumReason *reason)
+{
+	if (view->removed)
+		pgq_reason_set(reason, PGQ_PROBLEM_REMOVED, "it " PGQ_REMOVED_TEXT);
+	else if (view->role == QUORUM_ROLE_LEADER && pgq_pages_ahead_blocks_clients())
+		pgq_reason_set(reason, PGQ_PROBLEM_PAGES_AHEAD, PGQ_PAGES_AHEAD_TEXT);
+	else if (view->awaits_failover && view->electable &&
+			 view->outlook.reachable >= view->outlook.needed)
+		describe_manual_failover(view, reason);
+	else
+		describe_duplicated_member(view, reason);
+	if (is_empty(reason))
+		describe_election_obstacle(view, reason);
 }
 
 /*
- * Return the most serious problem of this server, for the column "reason" of quorum.status, or an
- * empty string if there is none.  "view" may be NULL.  The result is a constant or points to
- * "buffer" (QUORUM_REASON_SIZE bytes).
+ * Set *reason to the most serious problem of this server, for the column "reason" of quorum.status,
+ * and return its text, which is empty if there is none.  "view" may be NULL.
  */
 const char *
-pgq_reason_for_node_status(const QuorumView *view, char *buffer)
+pgq_reason_for_node_status(const QuorumView *view, QuorumReason *reason)
 {
 	const QuorumMemberView *self;
 
+	pgq_reason_set(reason, PGQ_PROBLEM_OTHER, pgq_shared == NULL ?
+				   "pg_quorum is not in shared_preload_libraries" :
+				   "the worker of pg_quorum is not running: see the server log");
 	if (pgq_shared == NULL)
-		return "pg_quorum is not in shared_preload_libraries";
+		return reason->text;
 
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	strlcpy(buffer, pgq_shared->worker_pid != 0 ? pgq_shared->notice :
-			"the worker of pg_quorum is not running: see the server log", QUORUM_REASON_SIZE);
+	if (pgq_shared->worker_pid != 0)
+		*reason = pgq_shared->notice;
 	LWLockRelease(pgq_shared->lock);
 	if (pgq_shared->worker_starts == 0)
-		pgq_bgworker_describe_shortage(buffer);
-	if (buffer[0] != '\0' || view == NULL)
-		return buffer;
+		pgq_bgworker_describe_shortage(reason);
+	if (is_empty(reason) && view != NULL)
+		describe_lack_of_leader(view, reason);
+	if (!is_empty(reason) || view == NULL)
+		return reason->text;
 
-	if (view->removed)
-		return "it " PGQ_REMOVED_TEXT;
-	if (view->role == QUORUM_ROLE_LEADER && pgq_pages_ahead_blocks_clients())
-		return PGQ_PAGES_AHEAD_TEXT;
-	if (view->awaits_failover && view->electable &&
-		view->outlook.reachable >= view->outlook.needed)
-		return describe_manual_failover(view, buffer);
-	describe_duplicated_member(view, buffer);
-	if (buffer[0] == '\0')
-		describe_election_obstacle(view, buffer);
-	if (buffer[0] != '\0')
-		return buffer;
-
-	describe_stream_failure(view, buffer);
-	if (buffer[0] == '\0')
-		describe_own_faults(view, buffer);
+	describe_stream_failure(view, reason);
+	if (is_empty(reason))
+		describe_own_faults(view, reason);
 
 	self = quorum_view_find(view, view->node_id);
-	if (buffer[0] == '\0' && self != NULL && self->member.kind == QUORUM_LEARNER)
-		describe_learner_problem(view, self, buffer);
-	if (buffer[0] == '\0' && pgq_shared->is_delayed)
-		pgq_features_describe_delayed_replay(buffer);
-	else if (buffer[0] == '\0' && strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0)
-		describe_pause(view, buffer);
-	else if (buffer[0] == '\0' && !view->electable)
-		strlcpy(buffer, view->not_electable, QUORUM_REASON_SIZE);
-	if (buffer[0] == '\0')
-		describe_stalled_replay(self, buffer);
-	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && !view->gate_open)
-		describe_closed_gate(view, buffer);
-	if (buffer[0] == '\0' && self != NULL)
-		pgq_health_describe_faults(self->lacks & QUORUM_DEGRADED_SEVERE, buffer);
-	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER && view->standby_cluster)
-		strlcpy(buffer, PGQ_STANDBY_CLUSTER_TEXT, QUORUM_REASON_SIZE);
-	if (buffer[0] == '\0')
-		describe_archive_backlog(buffer);
-	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER)
-		pgq_lost_slots_describe(buffer);
-	if (buffer[0] == '\0' && view->role == QUORUM_ROLE_LEADER)
-		(void) pgq_reason_for_slow_failover(view, buffer);
-	if (buffer[0] == '\0')
-		describe_failed_probe(view, buffer);
-	describe_rejected_secret(view, buffer);
-	if (buffer[0] == '\0')
-		pgq_bgworker_describe_shortage(buffer);
+	if (is_empty(reason) && self != NULL && self->member.kind == QUORUM_LEARNER)
+		describe_learner_problem(view, self, reason);
+	if (is_empty(reason) && pgq_shared->is_delayed)
+		pgq_features_describe_delayed_replay(reason);
+	else if (is_empty(reason) && view->not_electable.kind == PGQ_PROBLEM_PAUSED)
+		describe_pause(view, reason);
+	else if (is_empty(reason) && !view->electable)
+		*reason = view->not_electable;
+	if (is_empty(reason))
+		describe_stalled_replay(self, reason);
+	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER && !view->gate_open)
+		describe_closed_gate(view, reason);
+	if (is_empty(reason) && self != NULL)
+		pgq_health_describe_faults(self->lacks & QUORUM_DEGRADED_SEVERE, reason);
+	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER && view->standby_cluster)
+		pgq_reason_set(reason, PGQ_PROBLEM_STANDBY_CLUSTER, PGQ_STANDBY_CLUSTER_TEXT);
+	if (is_empty(reason))
+		describe_archive_backlog(reason);
+	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER)
+		pgq_lost_slots_describe(reason);
+	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER)
+		(void) pgq_reason_for_slow_failover(view, reason);
+	if (is_empty(reason))
+		describe_failed_probe(view, reason);
+	describe_rejected_secret(view, reason);
+	if (is_empty(reason))
+		pgq_bgworker_describe_shortage(reason);
 
 	/* These reasons do not degrade the cluster, so they must not hide one that does. */
-	if (buffer[0] == '\0')
-		describe_unreadable_archive(buffer);
-	if (buffer[0] == '\0')
-		describe_address_mismatch(view, buffer);
-	if (buffer[0] == '\0')
-		describe_read_obstacle(view, self, buffer);
-	return buffer;
+	if (is_empty(reason))
+		describe_unreadable_archive(reason);
+	if (is_empty(reason))
+		describe_address_mismatch(view, reason);
+	if (is_empty(reason))
+		describe_read_obstacle(view, self, reason);
+	return reason->text;
 }
 
 /*
- * Return why the member could not become the leader, as far as this server knows, or NULL if it
- * could.  The result may point to "buffer" (QUORUM_REASON_SIZE bytes).
+ * Set *reason to why the member could not become the leader, as far as this server knows, and
+ * return its text.  Returns NULL if the member could.
  */
 const char *
-pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member, char *buffer)
+pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member,
+						 QuorumReason *reason)
 {
-	const char *unfit = quorum_member_unfit(member);
+	const char *unfit = member->is_self ? NULL : quorum_member_unfit(member);
 	QuorumRelease release = (QuorumRelease) pgq_shared->member_releases[member - view->members];
+	bool		is_silent = !member->is_self && !member->heard;
 	char		when[64];
 
+	*reason = (QuorumReason) {0};
 	if (release == QUORUM_RELEASE_OUTDATED)
-		return PGQ_OUTDATED_TEXT;
-	if (release != QUORUM_RELEASE_SAME && member->member.pg_port == 0 && !member->space_low)
-		return release == QUORUM_RELEASE_PREVIOUS ?
-			PGQ_WITNESS_RELEASE_TEXT QUORUM_PREVIOUS_RELEASE :
-			PGQ_WITNESS_RELEASE_TEXT "later than " PGQ_VERSION;
-	if (view->paused_until != 0)
-		describe_pause(view, buffer);
-	if (member->heard && pgq_problem_kind_of_reason(member->reason) == PGQ_PROBLEM_KEPT_COMMITS)
-		return member->reason;
-	if (member->is_self && view->electable)
-		return NULL;
-	if (member->is_self)
-		return strcmp(view->not_electable, QUORUM_PAUSED_TEXT) == 0 ? buffer : view->not_electable;
-	if (!member->heard && has_different_secret(view, member))
-		return PGQ_NOT_HEARD_TEXT "has another secret";
-	if (member->member.kind == QUORUM_VOTER && !member->member.left_out && !member->heard &&
-		pgq_slots_deadline(member, when, sizeof(when)))
-	{
-		snprintf(buffer, QUORUM_REASON_SIZE, PGQ_NOT_HEARD_TEXT "has to be cloned %s", when);
-		return buffer;
-	}
-	if (unfit != NULL)
-		return unfit;
-	return view->paused_until != 0 && !member->is_leader ? buffer : NULL;
+		pgq_reason_set(reason, PGQ_PROBLEM_OUTDATED, PGQ_OUTDATED_TEXT);
+	else if (release != QUORUM_RELEASE_SAME && member->member.pg_port == 0 && !member->space_low)
+		pgq_reason_set(reason, PGQ_PROBLEM_OTHER, release == QUORUM_RELEASE_PREVIOUS ?
+					   PGQ_WITNESS_RELEASE_TEXT QUORUM_PREVIOUS_RELEASE :
+					   PGQ_WITNESS_RELEASE_TEXT "later than " PGQ_VERSION);
+	else if (member->heard && pgq_reason_kind(&member->reason) == PGQ_PROBLEM_KEPT_COMMITS)
+		*reason = member->reason;
+	else if (member->is_self && view->not_electable.kind != PGQ_PROBLEM_PAUSED)
+		*reason = view->not_electable;
+	else if (is_silent && has_different_secret(view, member))
+		pgq_reason_set(reason, PGQ_PROBLEM_UNREACHABLE, PGQ_NOT_HEARD_TEXT "has another secret");
+	else if (is_silent && member->member.kind == QUORUM_VOTER && !member->member.left_out &&
+			 pgq_slots_deadline(member, when, sizeof(when)))
+		pgq_reason_set(reason, PGQ_PROBLEM_UNREACHABLE, PGQ_NOT_HEARD_TEXT "has to be cloned %s", when);
+	else if (unfit != NULL)
+		pgq_reason_set(reason, member->member.kind == QUORUM_WITNESS && member->heard &&
+					   member->space_low ? PGQ_PROBLEM_DISK_FULL : PGQ_PROBLEM_OTHER, "%s", unfit);
+	else if (member->is_self || (view->paused_until != 0 && !member->is_leader))
+		describe_pause(view, reason);
+	return is_empty(reason) ? NULL : reason->text;
 }
 
 /*

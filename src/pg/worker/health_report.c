@@ -325,9 +325,10 @@ add_unreached_members(QuorumFacts *facts)
 		else if (now - lost_at[i] > RECONNECT_GRACE_US + member->heard_ago_us)
 		{
 			facts->unreached[facts->unreached_count++] = member->member.id;
-			if (facts->reason[0] == '\0')
-				snprintf(facts->reason, QUORUM_REASON_SIZE, PGQ_UNFOLLOWABLE_TEXT ": it has no connection "
-						 "with %s on the quorum port; check the network between them", member->member.name);
+			if (facts->reason.text[0] == '\0')
+				pgq_reason_set(&facts->reason, PGQ_PROBLEM_UNFOLLOWABLE,
+							   PGQ_UNFOLLOWABLE_TEXT ": it has no connection "
+							   "with %s on the quorum port; check the network between them", member->member.name);
 		}
 	}
 }
@@ -342,7 +343,7 @@ add_stream_error(QuorumFacts *facts)
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	if (!pgq_shared->stream.connected || pgq_shared->stream.diverged_term != 0 ||
 		pgq_shared->stream.wal_missing_term != 0)
-		memcpy(facts->reason, pgq_shared->stream.reason, QUORUM_REASON_SIZE);
+		pgq_stream_get_reason(&pgq_shared->stream, &facts->reason);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 }
 
@@ -390,9 +391,9 @@ pgq_add_health_problems_to_facts(QuorumFacts *facts)
 	if (facts->phase != QUORUM_PHASE_PRIMARY)
 		add_stream_error(facts);
 	add_unreached_members(facts);
-	if (facts->reason[0] == '\0' && facts->phase == QUORUM_PHASE_STANDBY && facts->streaming &&
+	if (facts->reason.text[0] == '\0' && facts->phase == QUORUM_PHASE_STANDBY && facts->streaming &&
 		EnableHotStandby && !HotStandbyActive())
-		strlcpy(facts->reason, PGQ_STARTING_TEXT, QUORUM_REASON_SIZE);
-	if (facts->reason[0] == '\0')
-		pgq_features_describe_health(facts->phase == QUORUM_PHASE_PRIMARY, facts->reason);
+		pgq_reason_set(&facts->reason, PGQ_PROBLEM_STARTING, PGQ_STARTING_TEXT);
+	if (facts->reason.text[0] == '\0')
+		pgq_features_describe_health(facts->phase == QUORUM_PHASE_PRIMARY, &facts->reason);
 }
