@@ -485,6 +485,10 @@ http_render_status_page(const HttpSnapshot *snapshot, const HttpLiveStatus *live
 	PgqHealthReport report;
 
 	http_build_health_report(snapshot, live, &report);
+	for (int i = 0; i < snapshot->view.member_count && snapshot->is_member; i++)
+		if (snapshot->members[i].lag.cause == QUORUM_LAG_PAUSED)
+			pgq_report_add(&report, PGQ_PROBLEM_REPLAY_PAUSED,
+						   snapshot->view.members[i].member.name, NULL);
 	add_html_head(snapshot, live->worker_alive ? &report : NULL, body);
 	if (live->worker_alive)
 		add_sections(snapshot, live, &report, body);

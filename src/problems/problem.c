@@ -150,6 +150,9 @@ const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT] = {
 		.reason = PGQ_STANDBY_CLUSTER_TEXT,
 		.advice = "If all servers of the other cluster are permanently lost, give up the commits that have not arrived here. Run on the host of {member}:",
 		.command = "pg_quorum upgrade --lost", .on_member = true},
+	[PGQ_PROBLEM_REPLAY_PAUSED] = {PGQ_NOTE, .text = "WAL replay is paused on {member}",
+		.advice = "Its data are falling behind. To continue, run on {member}:",
+		.command = "SELECT pg_wal_replay_resume()", .is_sql = true},
 
 	[PGQ_PROBLEM_REMOVED] = {PGQ_FAILURE, .text = "{member} " PGQ_REMOVED_TEXT,
 		.reason = "*" PGQ_REMOVED_TEXT,

@@ -57,6 +57,7 @@ typedef enum PgqProblemKind
 	PGQ_PROBLEM_MANUAL_FAILOVER,
 	PGQ_PROBLEM_OTHER_RELEASE,
 	PGQ_PROBLEM_STANDBY_CLUSTER,
+	PGQ_PROBLEM_REPLAY_PAUSED,
 
 	/* Problems of a cluster in which no member accepts writes. */
 	PGQ_PROBLEM_REMOVED = 96,

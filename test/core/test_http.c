@@ -473,6 +473,10 @@ test_verdict(void)
 	test_claim(PAGE_HAS("paused until 2023-11-14 22:13:20 UTC", "<code>pg_quorum resume -D DIRECTORY</code>"),
 			   "a command is set as code");
 	snapshot.view.paused_until = 0;
+	snapshot.members[2].lag.cause = QUORUM_LAG_PAUSED;
+	test_claim(PAGE_HAS("Healthy: a leads", "WAL replay is paused on c", "run on c: <code>SELECT pg_wal_replay_resume()") &&
+			   strstr(answered, "No problems") == NULL, "paused replay is shown with its remedy");
+	snapshot.members[2].lag.cause = QUORUM_LAG_NONE;
 	snapshot.members[2].walsender_state = NULL;
 	pgq_reason_set(&snapshot.view.members[2].reason, PGQ_PROBLEM_OTHER, "cannot follow a: no password");
 	test_claim(PAGE_HAS("Degraded: a leads", "c receives no WAL: cannot follow a: no password") &&
@@ -584,7 +588,7 @@ test_problem_kinds(void)
 			test_claim(false, "no other kind claims the words of a kind");
 		rows += pgq_problem_types[kind].text != NULL;
 	}
-	test_claim(rows == 59, "every kind has a text");
+	test_claim(rows == 60, "every kind has a text");
 	test_claim(PGQ_PROBLEM_NO_CLONE_SOURCE == 25 && PGQ_PROBLEM_STANDBY_CLUSTER == 73 && PGQ_PROBLEM_COPY == 106 &&
 			   PGQ_PROBLEM_NO_WAL == 139, "the numbers that other members receive have not changed");
 }
