@@ -35,8 +35,17 @@ function pairChildren(old, fresh) {
 }
 
 /**
- * Makes one element like another.  What remains is neither replaced nor moved, so that it keeps the
- * selection and the focus.
+ * Returns true if the element contains the focus or a part of the selection.
+ * @param {Element} element
+ * @returns {boolean}
+ */
+function isInUse(element) {
+	return element.contains(document.activeElement) || getSelection()?.containsNode(element, true) === true;
+}
+
+/**
+ * Makes one element like another.  Moving a child would end its selection and its focus, so its
+ * siblings are moved instead.
  * @param {Element} old
  * @param {Element} fresh
  * @returns {void}
@@ -53,7 +62,9 @@ function renew(old, fresh) {
 	const nodes = Array.from(fresh.childNodes);
 	nodes.forEach((node, i) => {
 		const kept = pairs.get(node);
-		while (kept && old.childNodes[i] instanceof Text) old.childNodes[i].remove();
+		while (kept && old.childNodes[i] !== kept && (old.childNodes[i] instanceof Text || isInUse(kept))) {
+			old.childNodes[i].remove();
+		}
 		const present = old.childNodes[i] ?? null;
 		if (node instanceof Text && present instanceof Text) {
 			if (present.data !== node.data) present.data = node.data;
