@@ -20,9 +20,15 @@
 #include "transport_log.h"
 
 #define LISTEN_BACKLOG		64
-#define USER_TIMEOUT_MS		2000	/* unacknowledged data for that long: connection is dead */
-#define KEEPALIVE_IDLE_S	1		/* so that an idle connection dies as soon as a busy one */
+#define KEEPALIVE_IDLE_S	1
 #define KEEPALIVE_COUNT		3
+
+/*
+ * A connection ends when its data are unacknowledged for the user timeout.  Linux applies that to
+ * keepalives too, instead of their count, so an idle connection needs time for all of them.
+ */
+#define USER_TIMEOUT_MS			2000
+#define IDLE_USER_TIMEOUT_MS	(KEEPALIVE_COUNT * 1000 + 500)
 
 /* A peer that was frozen shall not find megabytes of old news when it goes on. */
 #define KERNEL_BUFFER		(64 * 1024)
@@ -53,7 +59,7 @@ prepare(pgsocket fd)
 	set_option(fd, IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, 1);
 #endif
 #ifdef TCP_USER_TIMEOUT
-	set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, USER_TIMEOUT_MS);
+	set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, IDLE_USER_TIMEOUT_MS);
 #endif
 #ifdef TCP_KEEPIDLE
 	set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_IDLE_S);
@@ -61,6 +67,20 @@ prepare(pgsocket fd)
 	set_option(fd, IPPROTO_TCP, TCP_KEEPCNT, KEEPALIVE_COUNT);
 #endif
 	return pg_set_noblock(fd) && fcntl(fd, F_SETFD, FD_CLOEXEC) == 0;
+}
+
+/* Select the user timeout of a connection, on which we last sent data idle_us ago. */
+void
+pgq_socket_adjust_timeout(PgqSocket *sock, int64 idle_us)
+{
+	bool		busy = idle_us < KEEPALIVE_IDLE_S * INT64CONST(1000000);
+
+#ifdef TCP_USER_TIMEOUT
+	if (busy != sock->busy)
+		set_option(sock->fd, IPPROTO_TCP, TCP_USER_TIMEOUT,
+				   busy ? USER_TIMEOUT_MS : IDLE_USER_TIMEOUT_MS);
+#endif
+	sock->busy = busy;
 }
 
 bool
@@ -110,6 +130,7 @@ pgq_socket_close(PgqSocket *sock)
 	closesocket(sock->fd);
 	sock->fd = PGINVALID_SOCKET;
 	sock->wanted = 0;
+	sock->busy = false;
 }
 
 void

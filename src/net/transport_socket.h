@@ -30,11 +30,13 @@ typedef struct PgqSocket
 	uint32		watched;		/* the host's, for its wait: what it waits for now */
 	int			pos;			/* the host's: where it has it; -1 = nowhere */
 	bool		fresh;			/* opened since the last wait: no event can be about it */
+	bool		busy;			/* it has the shorter user timeout */
 } PgqSocket;
 
 /* Make `sock` known to the wait loop, closed.  At most once per socket. */
 extern void pgq_socket_init(PgqSocket *sock, PgqSocketKind kind, void *owner);
 extern void pgq_socket_close(PgqSocket *sock);
+extern void pgq_socket_adjust_timeout(PgqSocket *sock, int64 idle_us);
 
 /* Bind and listen on every address of host; how many, 0 and a report when none can be used. */
 extern int	pgq_socket_listen(PgqSocket *socks, int max, const char *host, uint16 port,
