@@ -30,9 +30,10 @@
 #define WRITE_MAX_LEASES		2
 
 /*
- * Return the time to add to a timeout that spans durable writes (rule D3).  It covers a write on
- * this node, one on another member, and as much again, because that disk may be slower.  A new
- * leader also knows from its election how long the voters need.
+ * Return the time to add to a timeout that spans durable writes and messages (rule D3).  It covers
+ * a write on this node, one on another member, a round trip for each, and as much again, because
+ * that disk may be slower or a packet lost.  A new leader also knows from its election how long the
+ * voters need.
  *
  * No lease or promise is ever extended by this time.
  */
@@ -40,7 +41,7 @@ QuorumTime
 quorum_write_allowance(const QuorumNode *node)
 {
 	QuorumTime	limit = WRITE_MAX_LEASES * node->config.lease_us;
-	QuorumTime	write_us = node->write_us;
+	QuorumTime	write_us = node->write_us + node->longest_link.round_trip_us;
 
 	if (!node->leading.opened && node->leading.vote_us > write_us)
 		write_us = node->leading.vote_us;

@@ -32,7 +32,8 @@ clamp(QuorumTime value, QuorumTime low, QuorumTime high)
 QuorumTime
 quorum_round_length(const QuorumNode *node)
 {
-	return clamp(node->config.heartbeat_us, QUORUM_ROUND_MIN_US, QUORUM_ROUND_MAX_US);
+	return clamp(node->config.heartbeat_us + node->longest_link.round_trip_us,
+				 QUORUM_ROUND_MIN_US, QUORUM_ROUND_MAX_US);
 }
 
 /* E11: return the length of a round after this many doublings, which end at half a lease. */
@@ -255,6 +256,22 @@ quorum_candidate(const QuorumNode *node, int index)
 		quorum_replay_backlog_class(position.lsn, replay_lsn)};
 }
 
+/* Return the claim of this node, which must be in its member set. */
+QuorumCandidate
+quorum_own_candidate(const QuorumNode *node)
+{
+	return quorum_candidate(node, quorum_members_find(&node->hard.members, node->hard.node_id));
+}
+
+/* Return true if an election can do without the lost leader and one more voter. */
+bool
+quorum_has_spare_voter(const QuorumNode *node)
+{
+	const QuorumMemberSet *set = &node->hard.members;
+
+	return quorum_members_vote_count(set) - 2 >= quorum_members_majority(set);
+}
+
 bool
 quorum_stands_before(const QuorumCandidate *a, const QuorumCandidate *b)
 {
@@ -299,13 +316,38 @@ ranks_before(const QuorumNode *node, int index, const QuorumCandidate *own)
 static int
 own_rank(const QuorumNode *node)
 {
-	const QuorumMemberSet *set = &node->hard.members;
-	QuorumCandidate own = quorum_candidate(node, quorum_members_find(set, node->hard.node_id));
+	QuorumCandidate own = quorum_own_candidate(node);
 	int			rank = 0;
 
-	for (int i = 0; i < set->count; i++)
+	for (int i = 0; i < node->hard.members.count; i++)
 		rank += ranks_before(node, i, &own);
 	return rank;
+}
+
+/*
+ * Return how long the requests of the better candidates may take to arrive (rule E5).  They lose the
+ * leader later if they are farther from it, or if an idle leader has left this node out of its last
+ * heartbeat (rule L9).  If the election needs their votes, they assert themselves (rule E8).
+ */
+static QuorumTime
+time_for_better_requests(const QuorumNode *node)
+{
+	QuorumCandidate own = quorum_own_candidate(node);
+	QuorumTime	time = 0;
+	QuorumTime	skipped = 0;
+	bool		is_first = true;
+
+	for (int i = 0; i < node->hard.members.count && quorum_has_spare_voter(node); i++)
+	{
+		if (node->peers[i].silent)
+			skipped = node->quorum_lsn >= node->leader_lsn ? node->config.heartbeat_us : 0;
+		else if (ranks_before(node, i, &own))
+		{
+			time += node->longest_link.round_trip_us * 3 / 2;
+			is_first = false;
+		}
+	}
+	return is_first ? 0 : clamp(time + skipped, 0, node->config.lease_us);
 }
 
 /*
@@ -365,11 +407,11 @@ pause_after_wasted_terms(const QuorumNode *node)
 }
 
 /*
- * Return how long the other members leave the election to a named successor (rule T3).  One round
- * is not enough on a busy host, where the successor or a voter may not be scheduled for that long.
+ * Return how long an election is left to a named successor (rule T3) or the best voter (rule E8).
+ * One round is not enough on a busy host, where that one or a voter may not be scheduled so long.
  */
-static QuorumTime
-successor_head_start(const QuorumNode *node)
+QuorumTime
+quorum_head_start(const QuorumNode *node)
 {
 	QuorumTime	half_lease = node->config.lease_us / 2;
 
@@ -388,7 +430,9 @@ quorum_plan_election(QuorumNode *node)
 	/* A switchover names its successor; the others stand only if it does not come. */
 	if (node->following.successor != QUORUM_NO_NODE)
 		rank = node->following.successor == node->hard.node_id ? 0 :
-			rank + (int) (successor_head_start(node) / step);
+			rank + (int) (quorum_head_start(node) / step);
+	else
+		from += time_for_better_requests(node);
 	node->standing.election_at = from + rank * step + pause_after_wasted_terms(node);
 
 	/*
@@ -431,6 +475,8 @@ quorum_doubt_leader(QuorumNode *node)
 void
 quorum_standing_over(QuorumNode *node)
 {
+	for (int i = 0; i < QUORUM_MAX_NODES; i++)
+		node->peers[i].verdict = QUORUM_GRANTED;
 	node->standing.expected = QUORUM_NO_NODE;
 	node->standing.probe_at = QUORUM_NEVER;
 	node->standing.election_at = QUORUM_NEVER;
@@ -439,6 +485,8 @@ quorum_standing_over(QuorumNode *node)
 	node->standing.unfit_since = 0;
 	node->standing.distrust_until = 0;
 	node->standing.followable = false;
+	node->standing.reserved_until = 0;
+	node->standing.lacks = 0;
 	node->standing.refusing_since = 0;
 	node->standing.requested_until = 0;
 	node->standing.withheld = false;

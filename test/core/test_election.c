@@ -3,6 +3,7 @@
  *	  Who may be elected: one truth table, and the story from silence to leadership.
  */
 #include "harness.h"
+#include "quorum_message.h"
 
 static TestHost host;
 
@@ -361,6 +362,197 @@ slow_links(void)
 			   "late answers extend a pre-vote round to half a lease");
 }
 
+/*
+ * Follow node 3, whose longest link has this round trip.  It tells the members that node 2 has this
+ * priority, and that this node has these flags.
+ */
+static void
+follow_over_link(int voters, QuorumTime round_trip, uint8_t priority, QuorumDegradation own)
+{
+	QuorumMessage beat;
+
+	test_host_init(&host, voters);
+	host.node.config.priority = 100;
+	(void) test_facts(&host);
+	beat = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
+	beat.longest_link = (QuorumLink) {2, round_trip};
+	beat.quorum_lsn = beat.position.lsn;
+	beat.gossip_count = 2;
+	beat.gossip[0] = (QuorumGossip) {.id = 1,.position = beat.position,.lacks = own};
+	beat.gossip[1] = (QuorumGossip) {.id = 2,.position = beat.position,.priority = priority};
+	(void) test_message(&host, &beat);
+}
+
+static void
+leader_resigns(QuorumResignReason reason, QuorumNodeId successor)
+{
+	QuorumMessage resign = test_from(&host, 3, QUORUM_MSG_RESIGN, 1);
+
+	resign.resign = reason;
+	resign.node_id = successor;
+	(void) test_message(&host, &resign);
+}
+
+static QuorumMessage
+pre_vote_request(QuorumNodeId from, uint8_t priority)
+{
+	QuorumMessage request = test_from(&host, from, QUORUM_MSG_PRE_VOTE_REQUEST, 1);
+
+	request.proposed_term = 2;
+	request.priority = priority;
+	request.minor = QUORUM_FORMAT_MINOR;
+	return request;
+}
+
+/* Return true if this node, with these flags, asks for pre-votes and then yields to the request. */
+static bool
+yields_to(QuorumMessage request, QuorumDegradation own)
+{
+	follow_over_link(3, 0, request.priority, own);
+	leader_resigns(QUORUM_RESIGN_POSTMASTER_DIED, QUORUM_NO_NODE);
+	test_until_it_asks(&host);
+	return test_answer(&host, &request) == QUORUM_GRANTED && host.node.role == QUORUM_ROLE_FOLLOWER;
+}
+
+/* E8: this node has the lowest ID, and priority 100. */
+static void
+rival_requests(void)
+{
+	QuorumMessage request;
+
+	test_host_init(&host, 3);
+	test_claim(yields_to(pre_vote_request(2, 200), 0), "a pre-candidate yields to a higher priority (E8)");
+	test_claim(yields_to(pre_vote_request(2, 50), QUORUM_DEGRADED_SLOTS),
+			   "... and to a member with the slots that the lost leader has found it to lack");
+	request = pre_vote_request(2, 200);
+	request.backlog = 1;
+	test_claim(!yields_to(request, 0), "... but not to one with a replay backlog");
+	request = pre_vote_request(2, 200);
+	request.minor = QUORUM_PREVIOUS_MINOR;
+	test_claim(!yields_to(request, 0), "... nor to one of release 1.9, which yields to the lower ID");
+
+	follow_over_link(3, 0, 200, 0);
+	leader_resigns(QUORUM_RESIGN_POSTMASTER_DIED, QUORUM_NO_NODE);
+	request = pre_vote_request(2, 50);
+	test_claim(test_answer(&host, &request) == QUORUM_REFUSED_NOT_READY,
+			   "a voter whose vote is needed refuses a worse candidate with equal WAL");
+	(void) test_tick_at(&host, host.now.mono);
+	test_claim(host.node.role == QUORUM_ROLE_PRE_CANDIDATE, "... and asks for pre-votes at once");
+	request.position.lsn++;
+	test_claim(test_answer(&host, &request) == QUORUM_GRANTED, "... but grants one to more WAL");
+	request.position.lsn--;
+	(void) test_tick_at(&host, host.now.mono + LEASE / 2);
+	test_claim(test_answer(&host, &request) == QUORUM_GRANTED, "... and to any after half a lease");
+
+	follow_over_link(3, 0, 50, 0);
+	host.node.peers[1].verdict = QUORUM_REFUSED_NOT_READY;
+	request = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
+	(void) test_message(&host, &request);
+	leader_resigns(QUORUM_RESIGN_POSTMASTER_DIED, QUORUM_NO_NODE);
+	request = pre_vote_request(2, 50);
+	test_claim(test_answer(&host, &request) == QUORUM_REFUSED_NOT_READY,
+			   "a refusal in an earlier election does not count");
+
+	follow_over_link(3, 0, 100, 0);
+	leader_resigns(QUORUM_RESIGN_POSTMASTER_DIED, QUORUM_NO_NODE);
+	test_until_it_asks(&host);
+	request.minor = QUORUM_PREVIOUS_MINOR;
+	request.position.lsn++;
+	(void) test_answer(&host, &request);
+	test_claim(host.node.standing.election_at > host.now.mono + LEASE / 2,
+			   "a node that yields to release 1.9 sits out the next round");
+}
+
+/* Return how long after the leader's last heartbeat this node asks for pre-votes. */
+static QuorumTime
+asks_after_silence(int voters, uint8_t other_priority)
+{
+	QuorumTime	start;
+
+	follow_over_link(voters, 300 * MS, other_priority, 0);
+	start = host.now.mono;
+	while (host.node.role == QUORUM_ROLE_FOLLOWER)
+		(void) end_round();
+	return host.now.mono - start;
+}
+
+static void
+long_links(void)
+{
+	QuorumMessage message;
+	QuorumTime	asked_at;
+
+	test_claim(asks_after_silence(5, 200) >= LEASE + LEASE / 10 + 300 * MS,
+			   "a better candidate has a head start of a heartbeat and a round trip (E5)");
+	test_claim(asks_after_silence(5, 50) < LEASE + 50 * MS, "... but the silent leader has none");
+	test_claim(asks_after_silence(3, 200) < LEASE + 50 * MS, "... nor a candidate whose vote is needed");
+
+	asked_at = host.now.mono;
+	(void) test_tick_at(&host, asked_at + 80 * MS);
+	message = test_from(&host, 2, QUORUM_MSG_PRE_VOTE_REPLY, 1);
+	message.proposed_term = 2;
+	message.verdict = QUORUM_REFUSED_PROMISE;
+	message.retry_after_us = 100 * MS;
+	(void) test_message(&host, &message);
+	(void) end_round();
+	(void) end_round();
+	test_claim(host.node.role == QUORUM_ROLE_PRE_CANDIDATE && host.now.mono <= asked_at + 105 * MS,
+			   "a refused request is repeated so that it arrives when the promise ends");
+
+	follow_over_link(3, 300 * MS, 100, 0);
+	leader_resigns(QUORUM_RESIGN_HANDED_OVER, 2);
+	(void) test_tick_at(&host, host.now.mono + LEASE / 2 + 600 * MS);
+	message = pre_vote_request(3, 200);
+	test_claim(test_answer(&host, &message) == QUORUM_REFUSED_NOT_READY,
+			   "a restarted leader gets no pre-vote while its distant successor is elected (T3)");
+	message.position.lsn--;
+	(void) test_answer(&host, &message);
+	(void) test_tick_at(&host, host.now.mono);
+	test_claim(host.node.role == QUORUM_ROLE_FOLLOWER, "... nor makes a voter with more WAL stand");
+	message.position.lsn++;
+	(void) test_tick_at(&host, host.now.mono + 600 * MS);
+	test_claim(test_answer(&host, &message) == QUORUM_GRANTED, "... but does if the successor fails");
+
+	follow_over_link(3, 0, 100, 0);
+	leader_resigns(QUORUM_RESIGN_HANDED_OVER, 2);
+	(void) test_tick_at(&host, host.now.mono + LEASE * 2 / 5);
+	message = test_from(&host, 2, QUORUM_MSG_VOTE_REQUEST, 2);
+	(void) test_answer(&host, &message);
+	(void) test_tick_at(&host, host.now.mono + LEASE * 2 / 5);
+	message = pre_vote_request(3, 200);
+	message.term = 2;
+	message.proposed_term = 3;
+	test_claim(test_answer(&host, &message) == QUORUM_REFUSED_NOT_READY,
+			   "a vote for the successor gives it time for another slow write");
+}
+
+/* Let node 2 acknowledge so many heartbeats after this time, and return the announced round trip. */
+static QuorumTime
+measures(QuorumTime round_trip, int count)
+{
+	for (int i = 0; i < count; i++)
+	{
+		QuorumMessage ack = test_ack(&host, 2, 2, 2000);
+
+		ack.sent_at -= round_trip;
+		(void) test_message(&host, &ack);
+		(void) test_tick_at(&host, host.now.mono + LEASE / 10);
+	}
+	return host.view.longest_link.round_trip_us;
+}
+
+static void
+measured_link(void)
+{
+	test_host_init(&host, 3);
+	test_lead(&host, 2000);
+	test_claim(measures(300 * MS, 15) == 300 * MS && host.view.longest_link.member == 2,
+			   "a leader measures its longest link (D3)");
+	test_claim(measures(MS, 1) == MS, "... notices a shorter one at once");
+	test_claim(measures(MS, 10) == MS && measures(800 * MS, 4) == MS,
+			   "... and does not take a stall for a long link");
+}
+
 /* E13 */
 static void
 timeline_that_nobody_leads(void)
@@ -387,6 +579,9 @@ main(void)
 	slow_first_lease();
 	rewinding();
 	slow_links();
+	rival_requests();
+	long_links();
+	measured_link();
 	timeline_that_nobody_leads();
 	return test_done();
 }

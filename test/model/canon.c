@@ -104,6 +104,7 @@ canon_peer(const QuorumNode *node, QuorumPeer *peer)
 	memset(&peer->position, 0, sizeof(peer->position));
 	memset(&peer->last_position, 0, sizeof(peer->last_position));
 	peer->acked_sent = 0;
+	peer->round_trip_us = peer->fastest_ack_us = peer->sampled_since = 0;
 	peer->beat_acked = peer->promised = false;
 	peer->clock = peer->clock_offset = 0;
 	peer->priority = 0;
@@ -256,7 +257,9 @@ canon_node(QuorumNode *node)
 	node->standing.followable = node->standing.told_replay = false;
 	node->following.seeks_successor = false;
 	node->following.failed_leaders = 0;
-	node->standing.lost_at = 0;
+	node->standing.lost_at = node->standing.reserved_until = 0;
+	node->standing.lacks = 0;
+	memset(&node->longest_link, 0, sizeof(node->longest_link));
 	node->standing.lost_leader = QUORUM_NO_NODE;
 	node->standing.successor = node->standing.expected = QUORUM_NO_NODE;
 	node->linger_until = node->handed_over != 0 ? FAR : 0;
@@ -303,7 +306,8 @@ canon_message(QuorumMessage *message)
 {
 	int			kept = 0;
 
-	message->priority = 0;
+	message->priority = message->backlog = 0;
+	memset(&message->longest_link, 0, sizeof(message->longest_link));
 	message->replay_lsn = 0;
 	message->retry_after_us = 0;
 	message->quorum_lsn = 0;
