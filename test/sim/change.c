@@ -444,6 +444,15 @@ round_is_long_enough(const SimOptions *options)
 	return 2 * (options->delay.max + options->fsync.max) < round;
 }
 
+/* T3: return true if the target of a handover can write its vote within its head start. */
+bool
+sim_head_start_suffices(const SimOptions *options)
+{
+	SimTime		head_start = options->lease < 2 * SIM_SECOND ? options->lease / 2 : SIM_SECOND;
+
+	return 2 * (options->slow_sync + options->fsync.max) + 4 * options->delay.max < head_start;
+}
+
 /* Everybody of the set whom commits wait for follows this leader and could lead. */
 static bool
 all_are_ready(const Sim *sim, const SimNode *leader)
@@ -465,25 +474,26 @@ all_are_ready(const Sim *sim, const SimNode *leader)
 	return ready > 0;
 }
 
-/* Count the leader's voters, except retired ones and witnesses that have lost their state. */
-static int
-count_living_voters(const Sim *sim, const SimNode *leader)
+/* Return true if the other voters are a majority, without retired ones and wiped witnesses (G11). */
+static bool
+others_can_elect(const Sim *sim, const SimNode *leader)
 {
+	const QuorumMemberSet *set = &leader->core.hard.members;
 	int			count = 0;
 
 	for (int i = 0; i < sim->options.nodes; i++)
 	{
 		const SimNode *node = &sim->nodes[i];
 
-		count += node->state_size > 0 && !node->retired && quorum_members_votes(&leader->core.hard.members, node->id);
+		count += node != leader && node->state_size > 0 && !node->retired &&
+			quorum_members_votes(set, node->id);
 	}
-	return count;
+	return count >= quorum_members_majority(set);
 }
 
 /*
  * G1, G3: a leader whose disk hangs, or is nearly full, gives its term up.  One change of
- * the set, or one attempt before, may be in the way; then nothing is demanded.  Of two voters,
- * the other one cannot win a trial vote (G11).
+ * the set, or one attempt before, may be in the way; then nothing is demanded.
  */
 static bool
 spoil_disk(Sim *sim, SimNode *leader)
@@ -493,7 +503,7 @@ spoil_disk(Sim *sim, SimNode *leader)
 	if ((!space && sim->options.weight[SIM_FAULT_WAL_STALL] == 0) ||
 		sim->now < sim->operator.paused_until || !all_are_ready(sim, leader) ||
 		leader->core.change.step != QUORUM_CHANGE_NONE ||
-		(!space && count_living_voters(sim, leader) < 3) ||
+		(!space && !others_can_elect(sim, leader)) ||
 		(space && leader->core.space_again_at > sim_clock(sim, leader).mono))
 		return false;
 	sim_trace(sim, leader, "its disk %s, in peace", space ? "is nearly full" : "hangs");
@@ -540,6 +550,7 @@ sim_calm_switchover(Sim *sim)
 		return;
 	sim->operator.calm = true;
 	sim->operator.calm_elections = sim->oracle.elections;
+	sim->operator.calm_resignations = sim->oracle.later_term_resignations;
 	sim->operator.calm_divergences = sim->operator.divergences;
 	sim_after(sim, sim_calm_bound(&sim->options), SIM_EV_SWITCH_CHECK, NULL);
 }
@@ -555,8 +566,12 @@ sim_calm_switchover_check(Sim *sim)
 		sim_fail(sim, SIM_LIVENESS, "node %u leads on with a disk that is of no use", old->id);
 	if (operator->calm_to == QUORUM_NO_NODE)
 		return;					/* it failed; the old one serves on */
+	if (sim->oracle.later_term_resignations > operator->calm_resignations)
+		return;					/* a member that was left behind has caused an election (E7) */
+	if (sim->oracle.elections > operator->calm_elections + 1 && !sim_head_start_suffices(&sim->options))
+		return;
 	if (sim->oracle.elections > operator->calm_elections + 1)
-		return;					/* another election came between */
+		sim_fail(sim, SIM_LIVENESS, "T3: the switchover to node %u did not stay", operator->calm_to);
 	if (leader == NULL || leader->id != operator->calm_to)
 		sim_fail(sim, SIM_LIVENESS, "node %u does not lead after the switchover to it",
 				 operator->calm_to);

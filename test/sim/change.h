@@ -18,6 +18,7 @@ extern void sim_operator(Sim *sim);
 extern void sim_outcome(Sim *sim, SimNode *node, const QuorumOutcome *outcome);
 extern void sim_calm_switchover(Sim *sim);
 extern void sim_calm_switchover_check(Sim *sim);
+extern bool sim_head_start_suffices(const SimOptions *options);
 extern SimTime sim_calm_bound(const SimOptions *options);
 
 /* returns.c: who was removed is invited again */

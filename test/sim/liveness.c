@@ -8,13 +8,20 @@
 /* The syncs in series of an election, with those of a member that is left out or rewound. */
 #define ELECTION_SYNCS	20
 
+/* What slow disks and long links add to an election.  It sends as many messages in series. */
+static SimTime
+slowness(const SimOptions *options)
+{
+	return ELECTION_SYNCS * (options->slow_sync + options->longest_link);
+}
+
 /* How long after healing clients may have to wait, for good (docs/internals/simulator.md). */
 SimTime
 sim_liveness_bound(const SimOptions *options)
 {
 	return options->boot.max + options->restart.max + 4 * options->lease +
 		2 * options->promote.max + 2 * options->rewind.max + options->promotion_limit +
-		ELECTION_SYNCS * options->slow_sync + 2 * SIM_SECOND;
+		slowness(options) + 2 * SIM_SECOND;
 }
 
 /*
@@ -132,7 +139,7 @@ check_followers(Sim *sim)
 	{
 		const SimNode *node = &sim->nodes[i];
 		SimTime		bound = options->boot.max + 2 * options->rewind.max + 2 * options->lease +
-			ELECTION_SYNCS * options->slow_sync + SIM_SECOND;
+			slowness(options) + SIM_SECOND;
 
 		if (node->core.hard.term > leader->core.hard.term)
 			bound += 6 * options->lease;
@@ -154,7 +161,7 @@ sim_election_bound(const SimOptions *options)
 	SimTime		later_term = options->strict ? 6 * options->lease : 0;
 
 	return options->boot.max + 2 * options->lease + 2 * options->promote.max +
-		options->rewind.max + later_term + ELECTION_SYNCS * options->slow_sync + SIM_SECOND;
+		options->rewind.max + later_term + slowness(options) + SIM_SECOND;
 }
 
 /*

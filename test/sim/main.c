@@ -157,6 +157,8 @@ run_seed(Sim *sim, const Arguments *arguments, uint64_t seed)
 		sim_zones_draw(&options, true);
 	if (arguments->sites)
 		sim_sites_draw(&options);
+	else
+		sim_links_draw(&options);
 	options.manual = arguments->manual;
 	options.broken = arguments->broken;
 	return sim_run(sim, &options);
@@ -192,6 +194,8 @@ tell_seed(const Arguments *arguments, uint64_t seed)
 		sim_zones_draw(&options, true);
 	if (arguments->sites)
 		sim_sites_draw(&options);
+	else
+		sim_links_draw(&options);
 	sim_options_print(&options, stdout);
 	fflush(stdout);
 	if (arguments->log_notes)
