@@ -34,4 +34,16 @@ like(pg_quorum('uri', '--format=libpq'), qr/ connect_timeout=[3-9] /, 'a connect
 my ($interval_ms) = pg_quorum('uri', '--format=haproxy', '--http-port=8008') =~ / inter (\d+)ms /;
 cmp_ok($interval_ms // 0, '>', $round_trip_ms + 50, "HAProxy's checks allow for the link");
 
+my $long_link = q{SELECT string_agg(f::text, ' ') FROM quorum.check() f WHERE f::text LIKE '%a round trip between%'};
+
+is($cluster->on_leader($long_link), '', 'the default lease suits this link');
+$sites->distances(400, 0, 0);
+ok( $cluster->wait_until(
+		'a warning',
+		sub {
+			$cluster->on_leader($long_link) =~
+			  /takes 4\d\d ms, which is too long for quorum.lease_duration.*lease_duration=4s/;
+		}),
+	'check reports a link that is too long for the lease, and advises a longer one');
+
 done_testing();

@@ -130,12 +130,12 @@ send_in_tls(pgsocket sock, SSL *session, const char *packet, int size, uint64 un
 
 /*
  * Send a cancel request with this key to the server of "conn", over a new connection.  That
- * connection uses TLS if conn does.  Blocks for at most two seconds.  A failure is only logged.
+ * connection uses TLS if conn does.  The wait is bounded.  A failure is only logged.
  */
 void
 pgq_proxy_forward_cancel(PGconn *conn, const PgqProxyCancelKey *key)
 {
-	uint64		until = pgq_now_mono() + CANCEL_TIMEOUT_US;
+	uint64		until = pgq_now_mono() + CANCEL_TIMEOUT_US + pgq_round_trips_us(4);
 	SSL		   *session = PQsslStruct(conn, "OpenSSL");
 	struct sockaddr_storage address = {0};
 	socklen_t	length = sizeof(address);

@@ -210,8 +210,8 @@ should_cancel_attempt(void)
 }
 
 /*
- * Connect with libpq, giving up after timeout_us or when should_cancel_attempt() returns true.  The
- * caller must check PQstatus().
+ * Connect with libpq, giving up after timeout_us and the round trips of a login, or when
+ * should_cancel_attempt() returns true.  The caller must check PQstatus().
  *
  * We request verbose error messages because they include the SQLSTATE.  Callers cannot match the
  * message text, which may be translated.
@@ -222,10 +222,12 @@ connect_with_timeout(const PgqProxyTarget *target, const char *conninfo, uint64 
 	uint64		now = pgq_now_mono();
 	uint64		heartbeat = pg_atomic_read_u64(&shared->heartbeat);
 
+	timeout_us += pgq_round_trips_us(PGQ_LOGIN_ROUND_TRIPS);
 	attempt.target = target;
 	attempt.tcp_connected = false;
-	attempt.tcp_deadline = now + (target->is_leader && pgq_proxy_leader_port_is_unreachable() ?
-								  TCP_RETRY_TIMEOUT_US : TCP_TIMEOUT_US);
+	attempt.tcp_deadline = now + pgq_round_trips_us(1) +
+		(target->is_leader && pgq_proxy_leader_port_is_unreachable() ?
+		 TCP_RETRY_TIMEOUT_US : TCP_TIMEOUT_US);
 	attempt.conn = PQconnectStart(conninfo);
 	(void) PQsetErrorVerbosity(attempt.conn, PQERRORS_VERBOSE);
 	(void) pgq_remote_complete_connect(attempt.conn, now + timeout_us, should_cancel_attempt);

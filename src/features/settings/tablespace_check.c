@@ -29,7 +29,7 @@
 #include "settings.h"
 #include "stream/follow_leader.h"
 
-#define RESPONSE_TIMEOUT_US	UINT64CONST(5000000)	/* for each member, in all databases together */
+#define RESPONSE_TIMEOUT_US	UINT64CONST(5000000)	/* for each member and database */
 #define PROBLEM_SQL			"SELECT quorum.get_tablespace_problem($1)"
 
 /* The sealed text of a settings trial begins with a number, so neither can pass for the other. */
@@ -128,14 +128,16 @@ ask_in_database(const QuorumMember *member, const char *database, const char *se
 static char *
 ask_member(const QuorumMember *member, const char *sealed)
 {
-	uint64		deadline = pgq_now_mono() + RESPONSE_TIMEOUT_US;
 	PgqDatabaseList databases;
 	char	   *problem = NULL;
 
 	pgq_database_list_load_candidates(&databases, get_database_name(MyDatabaseId));
-	for (int i = 0; i < databases.count && pgq_now_mono() < deadline; i++)
+	for (int i = 0; i < databases.count; i++)
 	{
-		if (ask_in_database(member, databases.names[i], sealed, deadline, &problem))
+		uint64		deadline = pgq_now_mono() + RESPONSE_TIMEOUT_US;
+
+		if (ask_in_database(member, databases.names[i], sealed, deadline, &problem) ||
+			pgq_now_mono() >= deadline)
 			break;
 	}
 	return problem;

@@ -1,9 +1,9 @@
 /*
  * check_sync_time.c
- *	  Check of quorum.check() that the lease is long enough for this server's disk.
+ *	  Checks of quorum.check() that the lease is long enough for this server's disk and the links.
  *
- * Timeouts allow for slow writes (rule D3), but the lease does not, and the quorum worker sends no
- * heartbeat while it waits for the disk.  Runs in the calling backend.
+ * Timeouts allow for slow writes and long links (rule D3), but the lease does not, and the quorum
+ * worker sends no heartbeat while it waits for the disk.  Runs in the calling backend.
  */
 #include "postgres.h"
 
@@ -20,6 +20,10 @@
  */
 #define LEASE_SYNCS			16
 #define ADVISED_SYNCS		24
+
+/* A renewal takes a heartbeat interval and a round trip, and nearly two more for each lost packet. */
+#define LEASE_ROUND_TRIPS	6
+#define ADVISED_ROUND_TRIPS	8
 
 #define SAMPLES				3	/* one slow sync, as during a checkpoint, is no finding */
 #define SAMPLE_LIMIT_US		UINT64CONST(4000000)
@@ -61,4 +65,21 @@ pgq_check_sync_time(PgqReportFinding report, const QuorumView *view)
 					DataDir, (int) (sync_us * ADVISED_SYNCS / 1000000 + 1)),
 		   "an fsync takes at least %d ms, which is too slow for quorum.lease_duration = %d ms",
 		   (int) (sync_us / 1000), pgq_lease_duration);
+}
+
+/* Warn if the leader's link to a voter is too long for quorum.lease_duration. */
+void
+pgq_check_longest_link(PgqReportFinding report, const QuorumView *view)
+{
+	const QuorumMemberView *voter = quorum_view_find(view, view->longest_link.member);
+	int64		round_trip_ms = view->longest_link.round_trip_us / 1000;
+
+	if (view->role == QUORUM_ROLE_LEADER && voter != NULL &&
+		round_trip_ms * LEASE_ROUND_TRIPS > pgq_lease_duration)
+		report("warning",
+			   "If the leader needs this member to renew its lease, a few lost packets cause a failover.",
+			   psprintf("Lengthen the lease with \"pg_quorum settings -D %s quorum.lease_duration=%ds\".",
+						DataDir, (int) (round_trip_ms * ADVISED_ROUND_TRIPS / 1000 + 1)),
+			   "a round trip between the leader and %s takes %d ms, which is too long for quorum.lease_duration = %d ms",
+			   voter->member.name, (int) round_trip_ms, pgq_lease_duration);
 }

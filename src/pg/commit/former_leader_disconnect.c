@@ -167,11 +167,12 @@ pgq_not_leader_sqlstate(int elevel)
 bool
 pgq_wait_for_first_gate_open(void)
 {
-	uint64		until = pgq_now_mono() + GATE_TIMEOUT_US;
+	uint64		until;
 	bool		opens;
 
 	if (pgq_gate_is_open_with_valid_lease())
 		return true;
+	until = pgq_now_mono() + GATE_TIMEOUT_US + pgq_round_trips_us(PGQ_LOGIN_ROUND_TRIPS);
 	ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
 	while (!(opens = pgq_gate_is_open_with_valid_lease()) &&
 		   pg_atomic_read_u32(&pgq_shared->gate_has_opened) == 0 && PostmasterIsAlive() &&

@@ -86,7 +86,7 @@ static void wait_for_gate(uint32 level);
 void
 pgq_session_wait_note_handover(uint64 at)
 {
-	handover_until = at + HANDOVER_TIMEOUT_US;
+	handover_until = at + HANDOVER_TIMEOUT_US + pgq_round_trips_us(PGQ_LOGIN_ROUND_TRIPS);
 }
 
 /*
@@ -112,7 +112,7 @@ pgq_session_wait_publish_becoming_leader(const QuorumView *view)
 		candidate_since = now;
 	taking_over = !view->gate_open && pg_atomic_read_u32(&pgq_shared->gate_has_opened) == 0 &&
 		(view->role == QUORUM_ROLE_LEADER || view->leads_next ||
-		 (is_candidate && now - candidate_since < ELECTION_TIMEOUT_US));
+		 (is_candidate && now - candidate_since < ELECTION_TIMEOUT_US + pgq_round_trips_us(2)));
 	if ((taking_over || is_candidate) && now < handover_until)
 		taking_over = DELAY_SUPERUSERS;
 

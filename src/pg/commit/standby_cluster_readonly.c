@@ -294,8 +294,9 @@ bool
 pgq_standby_cluster_drain_writers(int64 timeout_us)
 {
 	uint64		start_time = pgq_now_mono();
+	uint64		grace_us = COMMIT_GRACE_US + pgq_round_trips_us(2);
 
-	while (terminate_writers(pgq_now_mono() - start_time > COMMIT_GRACE_US) > 0)
+	while (terminate_writers(pgq_now_mono() - start_time > grace_us) > 0)
 	{
 		if (pgq_now_mono() - start_time > (uint64) timeout_us)
 			return false;

@@ -86,7 +86,7 @@ static void exempt_backend(pid_t pid);
  */
 #define GRACE_PERIOD_US		UINT64CONST(300000)
 
-/* A switchover has either completed or failed within this time. */
+/* A switchover has either completed or failed within this time and a few round trips. */
 #define SWITCHOVER_TIMEOUT_US	UINT64CONST(2000000)
 #define SWITCHOVER_POLL_US		2000L
 
@@ -426,7 +426,7 @@ pgq_drain_terminate_self_if_draining(void)
 static bool
 wait_for_switchover_abort(void)
 {
-	uint64		until = pgq_now_mono() + SWITCHOVER_TIMEOUT_US;
+	uint64		until = pgq_now_mono() + SWITCHOVER_TIMEOUT_US + pgq_round_trips_us(4);
 
 	set_disconnect_mode(PGQ_DISCONNECT_DEFERRED_WAITING);
 	while (!pgq_drain_clients_can_fail_over() && !pgq_standby_cluster_forbids_commit() &&
