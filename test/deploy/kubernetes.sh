@@ -522,7 +522,7 @@ step_existing_secret()
 	in_pod writer psql -X -c 'DROP TABLE t' \
 		"postgresql://postgres:$(secret superuser-password pg-secret)@other-0.other-members,other-1.other-members,other-2.other-members/app?target_session_attrs=read-write"
 	for number in 0 1 2; do
-		in_pod other-$number pg_quorum hba add --first "host all nobody$number all reject"
+		in_pod other-$number pg_quorum hba add --first "host all nobody$number 192.0.2.0/24 reject"
 		in_pod other-$number pg_quorum settings work_mem=$((5 + number))MB --yes
 	done
 	kubectl delete -f "$state/other.yaml" --cascade=foreground

@@ -20,7 +20,7 @@ sub rules_of
 command_or_bail('init', '--initdb', place(1), @settings, '--set=cluster_name=first', '--allow=127.0.0.1/32',
 	'--set=hot_standby=off', "--token-file=$token");
 is(ask(1, 'SHOW hot_standby'), 'off', 'init keeps a value of hot_standby that the user specifies');
-command_or_bail('hba', 'add', '-D', directory(1), 'host shop former all reject');
+command_or_bail('hba', 'add', '-D', directory(1), 'host shop former 192.0.2.0/24 reject');
 append_to_file("$etc/roles", "anna\n");
 append_to_file("$etc/import.conf", "work_mem = 9MB\napp.text = 'a\\nb'\n");
 add(1, 'pg_hba.conf', "host shop \@$etc/roles all scram-sha-256\n");

@@ -250,8 +250,8 @@ is_for_members(const HbaLine *line)
 
 /*
  * Return true if an earlier line that accepts clients is an intended exception to a "reject" rule:
- * the members' access or the host's own, unless the rule is about just that, or a narrower rule
- * that is added together with it.
+ * the members' access, unless the rule is about just that, or a narrower rule that is added
+ * together with it.  A rule that requires TLS is not meant for connections within a host.
  */
 static bool
 is_exception(const HbaLine *line, const HbaLine *rule, const char *rules, const List *added)
@@ -259,7 +259,8 @@ is_exception(const HbaLine *line, const HbaLine *rule, const char *rules, const 
 	if (is_for_members(line) && !is_for_members(rule))
 		return true;
 	if (strstr(rules, line->rawline) == NULL)
-		return is_default_loopback_line(line) && !address_includes(line, rule);
+		return rule->conntype == ctHostNoSSL && is_default_loopback_line(line) &&
+			!address_includes(line, rule);
 	return list_member(added, makeString(line->rawline)) &&
 		compare_lines(rule, line) == COVERS_ALL && compare_lines(line, rule) != COVERS_ALL;
 }
@@ -299,7 +300,8 @@ pgq_hba_require_reject_rules_in_force(const List *lines, const char *rules, cons
 						 errhint("Add the rule with --first. To keep exceptions, add them and the "
 								 "rule together with --first and --file.") :
 						 errhint("A member's own lines precede the cluster-wide rules. Edit its "
-								 "pg_hba.conf, or narrow the rule.")));
+								 "pg_hba.conf, or limit the rule to the network of the clients. To lock a "
+								 "role out everywhere, use ALTER ROLE ... NOLOGIN.")));
 		}
 	}
 }
