@@ -33,7 +33,8 @@ ask(1, 'CREATE TABLE t (id int)');
 system_or_bail('pg_basebackup', '-D', directory(2), '-h', $sockets, '-p', $port{1}[0], qw(-R -N -c fast));
 add_settings(2, 'cluster_name = reserve');
 pg_ctl(2, 'start');
-add_settings(1, 'synchronous_standby_names = reserve');
+my $has_slot_list = ask(1, 'SHOW server_version_num') >= 170000;
+add_settings(1, 'synchronous_standby_names = reserve', $has_slot_list ? 'synchronized_standby_slots = reserve' : ());
 pg_ctl(1, 'reload');
 wait_until('synchronous replication', sub { ask(1, 'SELECT sync_state FROM pg_stat_replication') eq 'sync' });
 
@@ -42,6 +43,7 @@ command_succeeds('init', 'init', place(1), @settings, '--allow=127.0.0.1/32', "-
 is(ask(1, 'SHOW synchronous_standby_names'), 'reserve', 'the standby is still synchronous')
   or BAIL_OUT('no commit would wait');
 is(ask(1, 'INSERT INTO t VALUES (1) RETURNING id'), 1, '... and acknowledges a commit');
+is(ask(1, 'SHOW synchronized_standby_slots'), 'reserve', '... and subscribers wait for it') if $has_slot_list;
 
 pg_ctl(2, 'stop');
 is(ask(1, 'SET synchronous_commit = off; INSERT INTO t VALUES (2) RETURNING id'),
@@ -56,6 +58,8 @@ command_succeeds('the only synchronous standby joins', 'join', place(2), @settin
 ok($client->finish, '... and the waiting commit is acknowledged');
 like(ask(1, 'SHOW synchronous_standby_names'), qr/^ANY 1 \(quorum_\d+\)$/, '... under the rule of the cluster');
 ok(wait_until('the replay', sub { ask(2, 'SELECT count(*) FROM t WHERE id = 4') }), '... and is on the standby');
+wait_until("subscribers no longer wait on n$_", sub { ask($_, 'SHOW synchronized_standby_slots') eq '' })
+  for $has_slot_list ? (1, 2) : ();
 
 command_succeeds('the standby is removed', 'remove', 'n2', '-D', directory(1), '--yes');
 is(ask(1, 'INSERT INTO t VALUES (5) RETURNING id'), 5, '... and the former value does not return');
