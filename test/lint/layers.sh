@@ -15,8 +15,8 @@ library='core problems http net shared
 	pg/base pg/preflight pg/wal pg/walarchive pg/health pg/datadir pg/redo pg/boot pg/rejoin
 	pg/slotsync pg/walsender pg/stream pg/retention pg/maintenance pg/auth pg/commit pg/worker
 	pg/sql pg/check pg/broadcast
-	features/settings features/rolling_restart features/consistency features/delayed_standby
-	features/app_lease features/sites features/upgrade features/drill features/monitor
+	features/upgrade features/settings features/rolling_restart features/consistency features/delayed_standby
+	features/app_lease features/sites features/drill features/monitor
 	features/prewarm features/proxy
 	pg'
 command='core problems http net shared bin/base bin/host bin/cluster bin

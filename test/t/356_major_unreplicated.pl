@@ -80,6 +80,24 @@ ok(can_log_in($new_port, $_, 'first'), "the superuser $_ can log in to the copy"
 at($old_port, 'shop', q{BEGIN; ALTER ROLE leaked PASSWORD 'second'; DROP ROLE dropped; COMMIT});
 wait_until('the new password', sub { can_log_in($new_port, 'leaked', 'second') });
 ok(!can_log_in($new_port, $_, 'first'), "... but not after the role is $_") for qw(leaked dropped);
+like(
+	at($old_port, 'blueprint', $_),
+	qr/cannot change roles or revoke privileges in this database/,
+	"a template, whose DDL is not replicated, refuses $_")
+  for q{ALTER ROLE leaked PASSWORD 'third'}, 'DROP ROLE leaked', 'REVOKE CONNECT ON DATABASE shop FROM PUBLIC';
+
+my $rules = q{SELECT string_agg(rule, '; ' ORDER BY place) FROM quorum.hba WHERE state = 'applied' AND rule !~ 'quorum_'};
+my $first = q{host shop "o'hara" 192.0.2.0/24 reject};
+succeeds('a rule is put first', qw(pg_quorum hba add --first -D), directory(1), $first);
+wait_until('the copy has that order', sub { at($new_port, 'postgres', $rules) eq "$first; $rule" });
+succeeds('... and removed', qw(pg_quorum hba remove -D), directory(1), $first);
+wait_until('the copy has removed it', sub { at($new_port, 'postgres', $rules) eq $rule });
+succeeds('... where that can be repeated', QuorumMajorUpgrade::program('pg_quorum'), qw(hba remove -D), $copy, $first);
+
+like(
+	join(' ', run_it(QuorumMajorUpgrade::program('pg_quorum'), qw(rotate --yes -D), $copy)),
+	qr/^1 .*cannot rotate the secret in the read-only cluster/s,
+	'the copy refuses a rotation, which would stop its replication');
 
 # ---- refusals, and the ways out ------------------------------------------------------------------
 
@@ -92,9 +110,10 @@ is_refused('a new database stops the cutover', qr/databases differ.* lacks: tena
 	succeeds('... until it is created there',
 		\$dump, 'psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-d', "host=$sockets port=$new_port dbname=postgres");
 }
-succeeds('the access rule is removed', qw(pg_quorum hba remove -D), directory(1), $rule);
-is_refused('... which stops the cutover', qr/access rules differ.* has: host shop contractor 127\.0\.0\.7 /s);
-succeeds('... until it is removed there', QuorumMajorUpgrade::program('pg_quorum'), qw(hba remove -D), $copy, $rule);
+my $extra = 'host shop tester 127.0.0.8/32 scram-sha-256';
+succeeds('a rule only for the copy', QuorumMajorUpgrade::program('pg_quorum'), qw(hba add -D), $copy, $extra);
+is_refused('... stops the cutover', qr/access rules differ.* has: host shop tester 127\.0\.0\.8 /s);
+succeeds('... until it is removed', QuorumMajorUpgrade::program('pg_quorum'), qw(hba remove -D), $copy, $extra);
 is_refused('a copy without a standby gets no clients', qr/no standby of the PostgreSQL $release cluster/);
 QuorumMajorUpgrade::add_standby($release);
 
@@ -158,6 +177,10 @@ is(in_closed($new_port, 'TABLE kept'), '8', '... and has its rows');
 is(at($old_port, 'postgres', q{SELECT bool_or(subconninfo ~ 'pass') FROM pg_subscription}),
 	'f', 'the subscriptions name no password');
 is_deeply([ glob "$copy/*pgpass* " . directory(5) . '/*pgpass*' ], [], '... and no file has one');
+is(at($old_port, 'postgres', q{SELECT rolpassword IS NULL FROM pg_authid WHERE rolname = 'quorum_upgrade'}),
+	't', 'the password for the previous direction is void');
+succeeds('a rule is removed after the cutover', QuorumMajorUpgrade::program('pg_quorum'), qw(hba remove -D), $copy, $rule);
+wait_until('the old cluster has removed it', sub { at($old_port, 'postgres', $rules) eq '' });
 
 # ---- the way back --------------------------------------------------------------------------------
 

@@ -358,9 +358,9 @@ report_result(const UpgradeState *upgrade, bool done)
  * the old cluster to the new one.  Also let the new cluster's subscriptions log in.
  *
  * We wait first because most role commands also arrive as replicated DDL.  That leaves only
- * REVOKE, and commands run in databases without DDL replication, to be copied here.  The wait is
- * limited because replicated DDL can itself be stuck until we have copied the roles, for example if
- * it uses a role that has been renamed.
+ * revocations, and commands run in databases without DDL replication, to be copied here.  The wait
+ * is limited because replicated DDL can itself be stuck until we have copied the roles, for example
+ * if it uses a role that has been renamed.
  */
 static bool
 catch_up_and_sync_globals(const UpgradeState *upgrade)

@@ -75,6 +75,10 @@ confirm_forced_cutover(const UpgradeState *upgrade, const Endpoints *servers)
 		   "the lost servers have\nwill be lost. These servers must never start again, or two "
 		   "clusters would accept writes (split brain).\n",
 		   PQserverVersion(upgrade->env.leader) / 10000, leader);
+	if (upgrade_role_exists(upgrade))
+		printf("Only the lost servers have the changes that are copied at a cutover: those to large objects,\n"
+			   "unlogged tables, materialized views, new databases, templates, settings and their own\n"
+			   "pg_hba.conf. This cluster has the older contents.\n");
 	for (int i = 0; i < servers->count; i++)
 		printf("%s%s", i == 0 ? "These servers do not respond: " : ", ", endpoint_name(&servers->list[i]));
 	printf(servers->count > 0 ? ".\nMembers that joined the lost cluster after the cutover are not listed.\n" : "");
@@ -136,6 +140,55 @@ stop_apply_workers(PGconn *leader)
 	return false;
 }
 
+/* Calls of repeat_privilege_change() from all databases.  Each begins with its command's time. */
+static char **privilege_changes;
+static int	privilege_change_count;
+
+static bool
+collect_privilege_changes(PGconn *conn)
+{
+	char	   *installed;
+	PGresult   *rows;
+
+	if (!sql_get_optional_value(conn, "SELECT to_regclass('" UPGRADE_NAME ".commands')", &installed))
+		return false;
+	if (installed == NULL)
+		return true;
+	rows = sql_get_rows(conn, "SELECT format('/*%20s*/ SELECT pg_temp.repeat_privilege_change(%L, %L, %L)',"
+						" id, role, settings, command) FROM " UPGRADE_NAME ".commands"
+						" WHERE command ~* '\\m(grant|revoke|drop)\\M'");
+	privilege_changes = pg_realloc(privilege_changes,
+								   (privilege_change_count + PQntuples(rows)) * sizeof(char *));
+	for (int i = 0; i < PQntuples(rows); i++)
+		privilege_changes[privilege_change_count++] = PQgetvalue(rows, i, 0);
+	return rows != NULL;
+}
+
+/*
+ * Execute the revocations that replication has only stored (src/features/upgrade/ddl.h), in order
+ * with the grants.  Clients are waiting, so a failure of one is only reported.
+ */
+static bool
+repeat_privilege_changes(const UpgradeState *upgrade)
+{
+	PGconn	   *conn = old_cluster_connect(upgrade, PQdb(upgrade->env.leader));
+	bool		done = conn != NULL && for_each_subscribed_database(upgrade, collect_privilege_changes);
+
+	if (done && privilege_change_count > 0)
+	{
+		qsort(privilege_changes, privilege_change_count, sizeof(char *), pg_qsort_strcmp);
+		done = sql_exec(conn, CREATE_TEMP_FUNCTION("repeat_privilege_change", "text, text[], text", "void"));
+	}
+	for (int i = 0; done && i < privilege_change_count; i++)
+	{
+		if (!sql_exec(conn, privilege_changes[i]))
+			pg_log_error_detail("A change of privileges was not repeated: %s", privilege_changes[i]);
+		done = PQstatus(conn) == CONNECTION_OK && !interrupted();
+	}
+	PQfinish(conn);
+	return done;
+}
+
 static bool
 fix_sequences_and_triggers(PGconn *conn)
 {
@@ -165,8 +218,8 @@ warn_about_disabled_subscriptions(PGconn *leader)
 
 /*
  * Implement "upgrade --lost", for when all servers of the cluster that accepted writes are
- * permanently gone.  Stop replication from that cluster, repair sequences and triggers, and make
- * the remaining cluster accept writes.
+ * permanently gone.  Stop replication from that cluster, repair privileges, sequences and triggers,
+ * and make the remaining cluster accept writes.
  *
  * Returns false if the remaining cluster accepts writes already, if a supposedly lost server is
  * reachable, if the user does not confirm, or if a step fails.
@@ -192,6 +245,7 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 	if (!for_each_subscribed_database(upgrade, disable_and_mark_subscription) ||
 		!stop_apply_workers(leader) ||
 		!for_each_subscribed_database(upgrade, fix_sequences_and_triggers) ||
+		!repeat_privilege_changes(upgrade) ||
 		!cluster_change_state(leader, "SELECT quorum.resume()") ||
 		!cluster_change_state(leader, psprintf("SELECT quorum.promote_cluster(%s)", turn)))
 	{

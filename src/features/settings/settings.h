@@ -13,17 +13,11 @@
 
 #include "nodes/pg_list.h"
 
+#include "auth/auth.h"
 #include "base/shmem.h"
 #include "broadcast/broadcast.h"
 #include "check/check.h"
 #include "net/transport.h"
-
-/*
- * Role that a member logs in as when it forwards a client session to the leader (see
- * src/features/proxy).  The name has the maximum length, NAMEDATALEN - 1, so that the leader can
- * overwrite it in place with the name of any client role.
- */
-#define PGQ_PROXY_ROLE	"quorum_members_log_in_by_this_name_with_the_session_of_a_client"
 
 /* ---- proxy_password.c ----------------------------------------------- */
 

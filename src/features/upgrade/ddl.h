@@ -58,6 +58,20 @@ typedef struct PgqDdlCommand
 	const char *followup_sql;	/* SQL to run if the command succeeds, or NULL */
 } PgqDdlCommand;
 
+/*
+ * What a statement does to the privileges on global objects.  DROP ROLE is a revocation.
+ *
+ * The other cluster stores a revocation without executing it.  Each database has its own
+ * replication stream, and another stream may still carry commands that need the role or privilege.
+ * "pg_quorum upgrade" copies the effect later, or with --lost repeats the stored commands.
+ */
+typedef enum PgqPrivilegeChange
+{
+	PGQ_NO_PRIVILEGE_CHANGE,
+	PGQ_GRANT,
+	PGQ_REVOCATION
+} PgqPrivilegeChange;
+
 extern void pgq_ddl_capture_push_and_maybe_queue(PgqDdlCommand *command, const PlannedStmt *stmt,
 												 const char *text,
 												 ProcessUtilityContext context) pg_attribute_hot;
@@ -69,6 +83,7 @@ extern void pgq_ddl_run_followup_sql(const PgqDdlCommand *command) pg_attribute_
 
 /* ddl_capture.c */
 extern void pgq_ddl_capture_login_change(const Node *stmt) pg_attribute_hot;
+extern void pgq_ddl_capture_rule_change(const char *call);
 extern bool pgq_ddl_is_temp_relation(const RangeVar *relation);
 
 /* ddl_ctas.c */
@@ -88,6 +103,7 @@ extern void pgq_ddl_use_origin_timestamp(TimestampTz at);
 extern bool pgq_ddl_expr_is_nondeterministic(Node *value, void *context);
 
 /* ddl_renamed_roles.c */
+extern PgqPrivilegeChange pgq_ddl_get_privilege_change(const Node *stmt) pg_attribute_hot;
 extern bool pgq_ddl_is_replicated_global_command(const Node *stmt) pg_attribute_hot;
 extern void pgq_ddl_run_utility_as_superuser(const char *sql);
 extern void pgq_ddl_save_old_role_name(const char *role, const char *old_name);

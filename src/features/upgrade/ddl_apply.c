@@ -46,6 +46,7 @@
 #include "ddl.h"
 
 PG_FUNCTION_INFO_V1(pgq_run_command);
+PG_FUNCTION_INFO_V1(pgq_repeat_privilege_change);
 
 static List *created_relations = NIL;	/* OIDs of the relations that the current command created */
 static bool tracking_created_relations = false;
@@ -67,8 +68,7 @@ static bool may_produce_different_rows(const AlterTableStmt *stmt, Oid relation)
 
 /*
  * Trigger function quorum_upgrade.run_command().  Executes the DDL command in the new row, unless
- * it is marked as done, and suppresses the insert.  Raises an error outside a logical replication
- * worker.
+ * it is marked as done.  Raises an error outside a logical replication worker.
  */
 Datum
 pgq_run_command(PG_FUNCTION_ARGS)
@@ -95,6 +95,23 @@ pgq_run_command(PG_FUNCTION_ARGS)
 						  get_command_column(data, PGQ_COMMAND_SETTINGS), command);
 	error_context_stack = context.previous;
 	return PointerGetDatum(NULL);
+}
+
+/*
+ * SQL function repeat_privilege_change(role text, settings text[], command text), for a row of
+ * quorum_upgrade.commands.  Executes the command if it is a grant or revocation on a global object.
+ */
+Datum
+pgq_repeat_privilege_change(PG_FUNCTION_ARGS)
+{
+	char	   *command = TextDatumGetCString(PG_GETARG_DATUM(2));
+
+	if (!superuser())
+		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("must be superuser")));
+	if (pgq_ddl_get_privilege_change(parse_single_statement(command)->stmt) !=
+		PGQ_NO_PRIVILEGE_CHANGE)
+		apply_command_as_role(TextDatumGetCString(PG_GETARG_DATUM(0)), PG_GETARG_DATUM(1), command);
+	PG_RETURN_VOID();
 }
 
 /*
@@ -141,6 +158,12 @@ command_error_callback(void *text)
 
 /* ---- executing a command ----------------------------------------------------------------- */
 
+static bool
+is_streamed_global_command(const Node *stmt)
+{
+	return IsLogicalWorker() && pgq_ddl_is_replicated_global_command(stmt);
+}
+
 /* Set the current user, entering a security-restricted operation unless the role is a superuser. */
 static void
 switch_to_role(Oid role, int context)
@@ -176,7 +199,7 @@ apply_command_as_role(const char *role, Datum settings, const char *text)
 	XactReadOnly = false;
 	origin_version = apply_command_settings(settings, text);
 	parsed = parse_single_statement(text)->stmt;
-	names = pgq_ddl_is_replicated_global_command(parsed) ? NIL :
+	names = is_streamed_global_command(parsed) ? NIL :
 		pgq_ddl_rename_roles_to_old_names(role, text);
 	id = get_role_oid(role, false);
 	GetUserIdAndSecContext(&user, &context);
@@ -360,10 +383,10 @@ execute_utility_command(const char *text)
 	planned->utilityStmt = query->utilityStmt;
 	planned->stmt_location = raw->stmt_location;
 	planned->stmt_len = raw->stmt_len;
-	if (pgq_ddl_is_replicated_global_command(query->utilityStmt))
-		try_global_command(planned, text);
-	else
+	if (!is_streamed_global_command(query->utilityStmt))
 		ProcessUtility(planned, text, true, PROCESS_UTILITY_QUERY, NULL, NULL, None_Receiver, NULL);
+	else if (pgq_ddl_get_privilege_change(query->utilityStmt) != PGQ_REVOCATION)
+		try_global_command(planned, text);
 	PopActiveSnapshot();
 	CommandCounterIncrement();
 	return query->utilityStmt;

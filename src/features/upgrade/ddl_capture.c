@@ -39,13 +39,13 @@
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 
+#include "auth/auth.h"
 #include "base/compat.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
 #include "commit/standby_cluster_readonly.h"
 #include "commit/subscription_stream.h"
 #include "ddl.h"
-#include "features/settings/settings.h"
 #include "sql/sql.h"
 
 PG_FUNCTION_INFO_V1(pgq_note_command);
@@ -61,7 +61,8 @@ static PgqDdlCommand *current_command = NULL;
 
 static bool bypasses_event_triggers(const Node *stmt);
 static bool concerns_event_trigger(const Node *stmt);
-static bool is_capture_enabled(void);
+static bool is_capture_installed(void);
+static bool is_for_both_clusters(void);
 static bool query_returns_rows(const char *sql);
 static bool populates_new_tables(const Node *stmt);
 static bool is_excluded_from_replication(const Node *stmt);
@@ -91,7 +92,8 @@ pgq_ddl_capture_push_and_maybe_queue(PgqDdlCommand *command, const PlannedStmt *
 	command->query_string = text;
 	command->drops_permanent = false;
 	command->followup_sql = NULL;
-	if (unlikely(bypasses_event_triggers(stmt->utilityStmt)) && is_capture_enabled())
+	if (unlikely(bypasses_event_triggers(stmt->utilityStmt)) && is_for_both_clusters() &&
+		is_capture_installed())
 	{
 		const CreateTableAsStmt *table = pgq_ddl_get_explain_analyze_ctas(stmt->utilityStmt);
 
@@ -142,20 +144,20 @@ pgq_ddl_capture_pop_current_command(const PgqDdlCommand *command)
 	current_command = command->outer;
 }
 
-/*
- * Return true if the ProcessUtility hook should record, for the other cluster of a major upgrade,
- * DDL commands that fire no event trigger.  That requires a writable client session in a database
- * where DDL replication is installed.
- *
- * We detect the installation by its event trigger "!quorum_note_end".  An upgrade set up by release
- * 1.2 lacks that trigger, and does not expect these commands.
- */
+/* Return true if DDL replication is installed in this database. */
 static bool
-is_capture_enabled(void)
+is_capture_installed(void)
+{
+	return OidIsValid(get_event_trigger_oid("!quorum_note_end", true));
+}
+
+/* Return true if this session's commands are meant for both clusters of a major upgrade. */
+static bool
+is_for_both_clusters(void)
 {
 	return !XactReadOnly && !creating_extension &&
 		SessionReplicationRole != SESSION_REPLICATION_ROLE_REPLICA &&
-		!pgq_standby_cluster_has_write_override() && OidIsValid(get_event_trigger_oid("!quorum_note_end", true));
+		!pgq_standby_cluster_has_write_override();
 }
 
 /* ---- the event trigger ------------------------------------------------------------------ */
@@ -413,9 +415,28 @@ record_password(const char *role, const char *other_options)
 }
 
 /*
+ * In a database without DDL replication, raise an error if a client's statement may remove access
+ * while the other cluster of a major upgrade replicates from this server.
+ */
+static void
+reject_if_access_would_survive(const Node *stmt)
+{
+	if ((IsA(stmt, AlterRoleStmt) || pgq_ddl_get_privilege_change(stmt) == PGQ_REVOCATION) &&
+		MyBackendType == B_BACKEND && OidIsValid(get_role_oid(PGQ_UPGRADE_ROLE, true)) &&
+		query_returns_rows("SELECT FROM pg_catalog.pg_get_replication_slots()"
+						   " WHERE slot_name OPERATOR(pg_catalog.~) '^quorum_to_'::pg_catalog.text"))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot change roles or revoke privileges in this database during a major upgrade"),
+				 errdetail("The DDL of this database is not replicated, so the other cluster would keep the old access."),
+				 errhint("Run the statement in a database that is older than the upgraded copy, is "
+						 "no template, and has no publication FOR ALL TABLES.")));
+}
+
+/*
  * After a command has set a password or dropped roles, record commands that end the old logins in
- * the other cluster too.  A dropped role remains there until the cutover (see
- * pgq_ddl_is_replicated_global_command()).  Called from the ProcessUtility hook.
+ * the other cluster too.  A dropped role remains there until the cutover (see PgqPrivilegeChange).
+ * Called from the ProcessUtility hook.
  */
 void
 pgq_ddl_capture_login_change(const Node *stmt)
@@ -424,16 +445,34 @@ pgq_ddl_capture_login_change(const Node *stmt)
 	const AlterRoleStmt *alter = (const AlterRoleStmt *) stmt;
 	ListCell   *cell;
 
-	if (IsA(stmt, CreateRoleStmt) && has_password_option(create->options) && is_capture_enabled())
+	if (!pgq_ddl_is_replicated_global_command(stmt) || !is_for_both_clusters())
+		return;
+	if (!is_capture_installed())
+		reject_if_access_would_survive(stmt);
+	else if (IsA(stmt, CreateRoleStmt) && has_password_option(create->options))
 		record_password(create->role, "");
-	else if (IsA(stmt, AlterRoleStmt) && has_password_option(alter->options) &&
-			 is_capture_enabled())
+	else if (IsA(stmt, AlterRoleStmt) && has_password_option(alter->options))
 		record_password(get_rolespec_name(alter->role), "");
-	else if (IsA(stmt, DropRoleStmt) && is_capture_enabled())
+	else if (IsA(stmt, DropRoleStmt))
 	{
 		foreach(cell, ((const DropRoleStmt *) stmt)->roles)
 			record_password(lfirst_node(RoleSpec, cell)->rolename, "NOLOGIN ");
 	}
+}
+
+/*
+ * Record a call of a function that has changed the cluster-wide access rules.  "call" is SQL text.
+ * The other cluster discards the replicated rows of quorum.hba_rules, and in replica mode all other
+ * changes to that table.
+ */
+void
+pgq_ddl_capture_rule_change(const char *call)
+{
+	char	   *body = psprintf("BEGIN SET LOCAL session_replication_role = origin; PERFORM %s;"
+								" SET LOCAL session_replication_role = replica; END", call);
+
+	if (!pgq_is_standby_cluster() && is_capture_installed())
+		insert_command_text(cstring_to_text(psprintf("DO %s", quote_literal_cstr(body))));
 }
 
 /*

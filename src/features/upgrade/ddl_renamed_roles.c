@@ -22,37 +22,40 @@
 
 #include "ddl.h"
 
+/* Return whether a statement grants or revokes a membership or a privilege on a global object. */
+PgqPrivilegeChange
+pgq_ddl_get_privilege_change(const Node *stmt)
+{
+	const GrantStmt *grant = (const GrantStmt *) stmt;
+
+	if (IsA(stmt, GrantRoleStmt))
+		return ((const GrantRoleStmt *) stmt)->is_grant ? PGQ_GRANT : PGQ_REVOCATION;
+	if (IsA(stmt, GrantStmt) &&
+		(grant->objtype == OBJECT_DATABASE || grant->objtype == OBJECT_TABLESPACE ||
+		 grant->objtype == OBJECT_PARAMETER_ACL))
+		return grant->is_grant ? PGQ_GRANT : PGQ_REVOCATION;
+	return IsA(stmt, DropRoleStmt) ? PGQ_REVOCATION : PGQ_NO_PRIVILEGE_CHANGE;
+}
+
 /*
  * Return true for the commands on global objects that we replicate during a major upgrade:
- * creating, altering and renaming roles, granting memberships, granting privileges on databases or
- * tablespaces, and changing a database's owner.  They must be replicated in order, because later
- * DDL may depend on them, even on a privilege that is granted only briefly.
- *
- * REVOKE and DROP ROLE are not replicated; "pg_quorum upgrade" applies their effect later.  Each
- * database has its own replication stream, and another stream may still carry commands that need
- * the role or privilege.
+ * changes of roles, of privileges and of a database's owner.  They must be replicated in order,
+ * because later DDL may depend on them, even on a privilege that is granted only briefly.
  */
 bool
 pgq_ddl_is_replicated_global_command(const Node *stmt)
 {
-	const GrantStmt *grant = (const GrantStmt *) stmt;
-
 	switch (nodeTag(stmt))
 	{
 		case T_CreateRoleStmt:
 		case T_AlterRoleStmt:
 			return true;
-		case T_GrantRoleStmt:
-			return ((const GrantRoleStmt *) stmt)->is_grant;
-		case T_GrantStmt:
-			return grant->is_grant && (grant->objtype == OBJECT_DATABASE ||
-									   grant->objtype == OBJECT_TABLESPACE);
 		case T_AlterOwnerStmt:
 			return ((const AlterOwnerStmt *) stmt)->objectType == OBJECT_DATABASE;
 		case T_RenameStmt:
 			return ((const RenameStmt *) stmt)->renameType == OBJECT_ROLE;
 		default:
-			return false;
+			return pgq_ddl_get_privilege_change(stmt) != PGQ_NO_PRIVILEGE_CHANGE;
 	}
 }
 

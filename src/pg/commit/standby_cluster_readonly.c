@@ -9,7 +9,7 @@
  * that libpq and other drivers move on to a writable server (target_session_attrs).  Implements
  * rules Z1 and Z4.
  *
- * A standby cluster receives all new rows, but no revoked memberships or changed access rules.
+ * A standby cluster receives all new rows, but applies revocations only at its promotion.
  * Only roles that may read all data in any case can therefore read tables there (rule Z8).
  *
  * During a cutover, new sessions wait in both clusters until one of them accepts writes.  Otherwise
