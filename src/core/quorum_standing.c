@@ -325,9 +325,9 @@ own_rank(const QuorumNode *node)
 }
 
 /*
- * Return how long the requests of the better candidates may take to arrive (rule E5).  They lose the
- * leader later if they are farther from it, or if an idle leader has left this node out of its last
- * heartbeat (rule L9).  If the election needs their votes, they assert themselves (rule E8).
+ * Return how long the requests of the better candidates may take to arrive (rule E5).  They lose
+ * the leader later if they are farther from it, or if an idle leader has left this node out of its
+ * last heartbeat (rule L9).  If the election needs their votes, they assert themselves (rule E8).
  */
 static QuorumTime
 time_for_better_requests(const QuorumNode *node)

@@ -75,7 +75,7 @@ ddl_replication_install(PGconn *conn)
  * Empty the table of recorded DDL commands; the TRUNCATE is replicated too.  "upgrade --lost" needs
  * the revocations among them, so the roles must have been copied since the last client's write.
  *
- * Always returns true.  If a session holds a lock on the table, the rows remain until the next call.
+ * Always returns true.  If a session holds a lock on the table, the rows remain for the next call.
  */
 bool
 ddl_replication_truncate_queue(PGconn *conn)

@@ -172,7 +172,8 @@ static bool
 repeat_privilege_changes(const UpgradeState *upgrade)
 {
 	PGconn	   *conn = old_cluster_connect(upgrade, PQdb(upgrade->env.leader));
-	bool		done = conn != NULL && for_each_subscribed_database(upgrade, collect_privilege_changes);
+	bool		done = conn != NULL &&
+		for_each_subscribed_database(upgrade, collect_privilege_changes);
 
 	if (done && privilege_change_count > 0)
 	{

@@ -21,7 +21,7 @@
 #define LEASE_SYNCS			16
 #define ADVISED_SYNCS		24
 
-/* A renewal takes a heartbeat interval and a round trip, and nearly two more for each lost packet. */
+/* A renewal takes a heartbeat interval and a round trip; each lost packet adds nearly two. */
 #define LEASE_ROUND_TRIPS	6
 #define ADVISED_ROUND_TRIPS	8
 
