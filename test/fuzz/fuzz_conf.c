@@ -1,6 +1,6 @@
 /*
  * fuzz_conf.c
- *	  Fuzz target: editing of configuration files (src/bin/host/member_config_files.c).  Unrelated
+ *	  Fuzz target: editing of configuration files (src/bin/host/member_*.c).  Unrelated
  *	  lines must be preserved, and PostgreSQL must read new values as intended.
  *
  * The input consists of a setting's value, a role name on the second line, and then the file.
@@ -24,7 +24,9 @@ take_buffer(void)
 #define createPQExpBuffer take_buffer
 #define destroyPQExpBuffer(buffer) ((void) (buffer))
 /* included for access to its static functions */
+#include "bin/host/member_access_rules.c"	/* NOLINT(bugprone-suspicious-include) */
 #include "bin/host/member_config_files.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "bin/host/member_password_file.c"	/* NOLINT(bugprone-suspicious-include) */
 #undef destroyPQExpBuffer
 
 #include "fuzz.h"

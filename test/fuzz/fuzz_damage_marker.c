@@ -1,6 +1,6 @@
 /*
  * fuzz_damage_marker.c
- *	  Fuzz target: the files that record damage (src/pg/base/damage_marker_files.c).
+ *	  Fuzz target: the files that record damage (src/pg/state/damage_marker_files.c).
  *
  * A marker file with any contents must indicate exactly its own kind of damage.  The detail text
  * that is read from it must be printable ASCII, and must survive a round trip.  An input counts as
@@ -14,7 +14,7 @@
 
 #include "net/host.h"
 
-#include "../../src/pg/base/damage_marker_files.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/pg/state/damage_marker_files.c"	/* NOLINT(bugprone-suspicious-include) */
 
 int			MyProcPid;
 bool		IsUnderPostmaster;

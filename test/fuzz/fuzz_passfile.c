@@ -1,6 +1,6 @@
 /*
  * fuzz_passfile.c
- *	  Fuzz target: the password file of the replication role (src/pg/base/passfile.c).
+ *	  Fuzz target: the password file of the replication role (src/pg/credentials/passfile.c).
  *
  * Passwords must survive a round trip, and the lines of other roles must be preserved.
  */
@@ -11,7 +11,7 @@
 #undef SYNTAX_HINT
 /* Rename this function, because the shared fuzzing code has a stub for it. */
 #define pgq_passfile_swap_on_auth_error try_other
-#include "../../src/pg/base/passfile.c"	/* NOLINT(bugprone-suspicious-include) */
+#include "../../src/pg/credentials/passfile.c"	/* NOLINT(bugprone-suspicious-include) */
 
 #define FILE_NAME	"pgpass"
 #define ROLE		"quorum_replicator"

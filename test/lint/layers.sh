@@ -12,7 +12,7 @@ export LC_ALL
 # The layers of each program, lowest first.  A file may use its own layer and earlier ones.  A
 # layer is a folder below src, or a single file that does not belong to the layer of its folder.
 library='core problems http net shared
-	pg/base pg/preflight pg/wal pg/walarchive pg/health pg/datadir pg/redo pg/boot pg/rejoin
+	pg/base pg/credentials pg/state pg/preflight pg/wal pg/walarchive pg/health pg/datadir pg/redo pg/boot pg/rejoin
 	pg/slotsync pg/walsender pg/stream pg/retention pg/maintenance pg/auth pg/commit pg/worker
 	pg/sql pg/check pg/broadcast
 	features/upgrade features/settings features/rolling_restart features/consistency features/delayed_standby

@@ -16,7 +16,7 @@
 
 /*
  * Role that a member logs in as when it forwards a client session.  Must match PGQ_PROXY_ROLE in
- * src/features/settings/settings.h.
+ * src/pg/auth/auth.h.
  */
 #define PROXY_ROLE "quorum_members_log_in_by_this_name_with_the_session_of_a_client"
 
@@ -68,16 +68,20 @@ extern void conf_create_missing_files(const char *directory);
 extern void conf_write_for_private_server(const char *directory, const char *socket_dir,
 										  Settings *settings);
 
-extern char *random_hex(int bytes);
 extern bool directory_is_empty(const char *path);
 
-extern bool is_loopback_host(const char *host);
-extern const char *listen_addresses_override_for_host(const char *host, const char *current);
+/* ---- member_password_file.c ----------------------------------------------------- */
 
+extern char *random_hex(int bytes);
 extern char *passfile_locate(const char *directory);
 extern char *passfile_read_password(const char *directory, const char *user);
 extern void passfile_write(const char *directory, const char *name, const char *user,
 						   const char *password);
+
+/* ---- member_access_rules.c ------------------------------------------------------ */
+
+extern bool is_loopback_host(const char *host);
+extern const char *listen_addresses_override_for_host(const char *host, const char *current);
 
 extern char *read_database_list(const char *directory);
 extern int	read_member_addresses(const char *directory, char **hosts, char **ports);

@@ -37,11 +37,11 @@
 #include "utils/snapmgr.h"
 
 #include "base/background_worker.h"
-#include "base/database_list_file.h"
 #include "base/shmem.h"
 #include "broadcast/broadcast.h"
 #include "core/quorum_members.h"
 #include "http_monitor.h"
+#include "state/database_list_file.h"
 
 #define CHECK_INTERVAL_US		(60 * UINT64CONST(1000000))
 #define RECHECK_INTERVAL_US		(10 * UINT64CONST(1000000))	/* used if the last check found a

@@ -37,12 +37,12 @@
 #include "auth/auth.h"
 #include "base/background_worker.h"
 #include "base/conninfo.h"
-#include "base/database_list_file.h"
 #include "base/guc.h"
 #include "base/shmem.h"
 #include "commit/commit_gate_and_lease.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
+#include "state/database_list_file.h"
 
 /* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
 #undef ENABLE_GSS

@@ -27,9 +27,9 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
-#include "base/passfile.h"
 #include "base/remote_query.h"
 #include "base/shmem.h"
+#include "credentials/passfile.h"
 #include "preflight/preflight.h"
 #include "settings.h"
 #include "stream/follow_leader.h"

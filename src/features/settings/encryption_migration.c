@@ -26,13 +26,13 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 
-#include "base/certificate_files.h"
 #include "base/compat.h"
 #include "base/config_file.h"
 #include "base/conninfo.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/remote_query.h"
+#include "credentials/certificate_files.h"
 #include "settings.h"
 #include "shared/key_directory.h"
 #include "stream/follow_leader.h"
@@ -141,7 +141,7 @@ add_change(List *changes, const char *name, const char *value)
 
 /*
  * Add the settings that make this server offer TLS with the cluster's certificate.  Usually there
- * are none, because base/certificate_files.c changes the defaults whenever quorum.conninfo is
+ * are none, because certificate_files.c changes the defaults whenever quorum.conninfo is
  * reloaded.  A certificate in use is kept, except Debian's, whose key cloned hosts share.
  */
 static List *

@@ -21,10 +21,10 @@
 
 #include "storage/spin.h"
 
-#include "base/certificate_files.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/shmem.h"
+#include "credentials/certificate_files.h"
 #include "net/replace_file.h"
 #include "settings.h"
 #include "shared/key_directory.h"

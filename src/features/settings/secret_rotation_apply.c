@@ -27,11 +27,11 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 
-#include "base/certificate_files.h"
 #include "base/conninfo.h"
 #include "base/files.h"
 #include "base/guc.h"
-#include "base/passfile.h"
+#include "credentials/certificate_files.h"
+#include "credentials/passfile.h"
 #include "net/secret_file.h"
 #include "settings.h"
 #include "shared/key_directory.h"
@@ -337,7 +337,7 @@ pgq_rotation_get_step_in_effect(const char *value)
 
 		/*
 		 * Accept two passwords in either order, since each failed login swaps them
-		 * (base/passfile.c).
+		 * (credentials/passfile.c).
 		 */
 		next = order_credentials_for_step(wanted, step, find_old_credential(rotation.password,
 																			found, passwords.count),

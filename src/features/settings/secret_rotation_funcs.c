@@ -25,8 +25,8 @@
 #include "auth/auth.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
-#include "base/passfile.h"
 #include "commit/subscription_stream.h"
+#include "credentials/passfile.h"
 #include "settings.h"
 #include "sql/sql.h"
 

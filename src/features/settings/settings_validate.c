@@ -14,12 +14,12 @@
 #include "utils/guc.h"
 #include "utils/varlena.h"
 
-#include "base/certificate_files.h"
 #include "base/compat.h"
 #include "base/config_file.h"
 #include "base/files.h"
 #include "boot/boot.h"
 #include "core/quorum_types.h"
+#include "credentials/certificate_files.h"
 #include "preflight/preflight.h"
 #include "settings.h"
 

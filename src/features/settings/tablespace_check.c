@@ -21,12 +21,12 @@
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
-#include "base/database_list_file.h"
 #include "base/files.h"
 #include "base/remote_query.h"
 #include "base/shmem.h"
 #include "base/valid_text.h"
 #include "settings.h"
+#include "state/database_list_file.h"
 #include "stream/follow_leader.h"
 
 #define RESPONSE_TIMEOUT_US	UINT64CONST(5000000)	/* for each member and database */

@@ -25,8 +25,8 @@
 #include "base/compat.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
-#include "base/passfile.h"
 #include "base/shmem.h"
+#include "credentials/passfile.h"
 
 static bool is_working_replication_role(Oid role, char *user, size_t size);
 static bool role_can_stream(HeapTuple tuple, const char *user);

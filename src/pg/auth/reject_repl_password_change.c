@@ -25,8 +25,8 @@
 #include "auth.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
-#include "base/passfile.h"
 #include "base/shmem.h"
+#include "credentials/passfile.h"
 #include "shared/password_policy.h"
 
 /*

@@ -27,9 +27,9 @@
 #include "utils/syscache.h"
 
 #include "auth.h"
-#include "base/database_list_file.h"
 #include "base/shmem.h"
 #include "maintenance/blocking_tasks_and_probes.h"
+#include "state/database_list_file.h"
 
 static bool probe_at_commit = false;
 

@@ -20,7 +20,6 @@
 #include "postmaster/postmaster.h"
 #include "utils/guc.h"
 
-#include "certificate_files.h"
 #include "compat.h"
 #include "conninfo.h"
 #include "files.h"
@@ -186,19 +185,14 @@ static const Setting settings[] = {
 	PGC_SIGHUP, 0, NULL, NULL, &pgq_allow_drills, 0, 0},
 };
 
-/*
- * Define the settings and reserve the "quorum" prefix.  Called from _PG_init(); does nothing unless
- * the library is preloaded.
- */
+/* Called in every process during each reload. */
+static void (*reload_callback) (void);
+
+/* Define the settings and reserve the "quorum" prefix.  Called while the library is preloaded. */
 void
-pgq_guc_init(bool preloaded)
+pgq_guc_init(void (*on_reload) (void))
 {
-	/*
-	 * A backend cannot define PGC_POSTMASTER settings, and without preloading the others are
-	 * unused.
-	 */
-	if (!preloaded)
-		return;
+	reload_callback = on_reload;
 
 	for (size_t i = 0; i < lengthof(settings); i++)
 	{
@@ -239,7 +233,7 @@ assign_conninfo(const char *value, void *extra)
 {
 	if (process_shared_preload_libraries_in_progress)
 		return;
-	pgq_certificate_set_guc_defaults();
+	reload_callback();
 	pgq_guc_override_settings_after_bootstrap();
 }
 

@@ -43,7 +43,7 @@ extern int	pgq_replay_delay;	/* quorum.replay_delay, seconds; 0 = at once */
 #define PGQ_STREAMS_MIN 4
 
 /* From _PG_init; preloaded = in shared_preload_libraries (else only what backends may see). */
-extern void pgq_guc_init(bool preloaded);
+extern void pgq_guc_init(void (*on_reload) (void));
 
 /* From _PG_init of a member: what the extension manages itself, overridden in memory. */
 /* ID of the member that quorum.bootstrap() creates. */

@@ -19,11 +19,11 @@
 #include "storage/fd.h"
 #include "utils/guc.h"
 
-#include "base/certificate_files.h"
 #include "base/conninfo.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "check.h"
+#include "credentials/certificate_files.h"
 #include "preflight/preflight.h"
 #include "shared/key_directory.h"
 #include "net/secret_keys.h"

@@ -24,12 +24,12 @@
 
 #include "auth/auth.h"
 #include "base/compat.h"
-#include "base/damage_marker_files.h"
 #include "base/stop_backend.h"
 #include "commit_gate_and_lease.h"
 #include "fence.h"
 #include "pages_ahead.h"
 #include "session_promotion_wait.h"
+#include "state/damage_marker_files.h"
 #include "wal/noop_record.h"
 
 /* Detail of PGQ_DAMAGE_PAGES_AHEAD, which is recognized again. */

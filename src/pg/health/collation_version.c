@@ -22,8 +22,8 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
-#include "base/damage_marker_files.h"
 #include "health.h"
+#include "state/damage_marker_files.h"
 
 /*
  * Compare the version in a column of the catalog row with the result of the SQL function that

@@ -27,10 +27,10 @@
 #include "utils/timestamp.h"
 
 #include "base/compat.h"
-#include "base/damage_marker_files.h"
 #include "base/files.h"
 #include "health.h"
 #include "problems/reason_texts.h"
+#include "state/damage_marker_files.h"
 
 /* Detail of PGQ_DAMAGE_PAGE if the page is known.  Other members parse it. */
 #define PAGE_DETAIL_FORMAT	"block %u of relation %s is invalid"

@@ -8,8 +8,8 @@
 #include "access/htup.h"
 #include "storage/block.h"
 
-#include "base/damage_marker_files.h"
 #include "base/shmem.h"
+#include "state/damage_marker_files.h"
 
 /* Limits of PostgreSQL that we learn of from the errors of sessions (see session_errors.c). */
 typedef enum PgqLimit

@@ -19,13 +19,13 @@
 #include "utils/snapmgr.h"
 
 #include "base/background_worker.h"
-#include "base/database_list_file.h"
 #include "base/files.h"
 #include "base/server_log_trim.h"
 #include "base/shmem.h"
 #include "health/health.h"
 #include "blocking_tasks_and_probes.h"
 #include "rejoin/rejoin.h"
+#include "state/database_list_file.h"
 #include "wal/timeline.h"
 #include "walarchive/walarchive.h"
 

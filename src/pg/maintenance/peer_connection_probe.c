@@ -23,11 +23,11 @@
 #include "utils/timestamp.h"
 
 #include "base/background_worker.h"
-#include "base/certificate_files.h"
 #include "base/compat.h"
 #include "base/files.h"
 #include "base/program.h"
 #include "base/remote_query.h"
+#include "credentials/certificate_files.h"
 #include "datadir/rejoin_data_files.h"
 #include "blocking_tasks_and_probes.h"
 #include "rejoin/rejoin.h"

@@ -18,10 +18,10 @@
 #include "utils/guc.h"
 #include "utils/varlena.h"
 
-#include "base/certificate_files.h"
 #include "base/config_file.h"
 #include "base/files.h"
 #include "core/quorum_types.h"
+#include "credentials/certificate_files.h"
 #include "preflight.h"
 #include "shared/key_directory.h"
 

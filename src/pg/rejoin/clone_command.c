@@ -17,10 +17,10 @@
 #include "access/xlog.h"
 #include "miscadmin.h"
 
-#include "base/damage_marker_files.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "rejoin.h"
+#include "state/damage_marker_files.h"
 
 #define RESTORE_DIR		PGQ_CLONE_COMMAND_DIR
 

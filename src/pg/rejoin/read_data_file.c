@@ -24,9 +24,9 @@
 
 #include "base/caller_check.h"
 #include "base/compat.h"
-#include "base/damage_marker_files.h"
 #include "datadir/rejoin_data_files.h"
 #include "rejoin.h"
+#include "state/damage_marker_files.h"
 
 PG_FUNCTION_INFO_V1(pgq_read_data_file);
 

@@ -37,7 +37,6 @@
 #include "utils/varlena.h"
 
 #include "base/compat.h"
-#include "base/damage_marker_files.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/log_event_watch.h"
@@ -47,6 +46,7 @@
 #include "preflight/preflight.h"
 #include "redo/redo.h"
 #include "rejoin.h"
+#include "state/damage_marker_files.h"
 #include "wal/controlfile.h"
 
 #define RERUNS_MAX		5		/* of a rewind that was interrupted, in one boot */

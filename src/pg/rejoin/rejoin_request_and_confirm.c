@@ -21,7 +21,6 @@
 #include "storage/ipc.h"
 #include "utils/timestamp.h"
 
-#include "base/damage_marker_files.h"
 #include "base/files.h"
 #include "base/history.h"
 #include "base/program.h"
@@ -29,6 +28,7 @@
 #include "datadir/rejoin_data_files.h"
 #include "preflight/preflight.h"
 #include "rejoin.h"
+#include "state/damage_marker_files.h"
 #include "wal/ack_floor.h"
 #include "wal/consistent.h"
 #include "wal/timeline.h"

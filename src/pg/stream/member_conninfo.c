@@ -12,12 +12,12 @@
 #include "postgres.h"
 
 #include "base/conninfo.h"
-#include "base/database_list_file.h"
 #include "base/hide_libpq_env.h"
 #include "base/guc.h"
 #include "base/slot_name.h"
 #include "follow_leader.h"
 #include "proof.h"
+#include "state/database_list_file.h"
 
 /*
  * Append the member's host and port.  We reuse the addresses that the quorum worker has resolved

@@ -23,7 +23,7 @@
 #include "miscadmin.h"
 
 #include "base/compat.h"
-#include "base/passfile.h"
+#include "credentials/passfile.h"
 #include "follow_leader.h"
 #include "net/clock.h"
 #include "stream.h"

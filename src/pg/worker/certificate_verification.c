@@ -18,8 +18,8 @@
 
 #include "miscadmin.h"
 
-#include "base/certificate_files.h"
 #include "core/quorum_members.h"
+#include "credentials/certificate_files.h"
 #include "worker.h"
 
 static bool own_is_foreign = false;

@@ -16,9 +16,9 @@
 #include "tcop/tcopprot.h"
 
 #include "base/background_worker.h"
-#include "base/damage_marker_files.h"
 #include "base/remote_query.h"
 #include "health/health.h"
+#include "state/damage_marker_files.h"
 #include "stream/follow_leader.h"
 #include "worker.h"
 

@@ -27,10 +27,10 @@
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
 
-#include "conninfo.h"
+#include "base/conninfo.h"
+#include "base/files.h"
+#include "base/guc.h"
 #include "database_list_file.h"
-#include "files.h"
-#include "guc.h"
 
 #define DATABASE_LIST_FILE		"pg_quorum/databases"	/* one database name per line */
 #define DATABASE_LIST_FILE_SIZE	(PGQ_DATABASES_MAX * NAMEDATALEN + 1)

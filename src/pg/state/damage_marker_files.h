@@ -16,8 +16,8 @@
 
 #include "postgres.h"
 
+#include "base/shmem.h"
 #include "core/quorum_types.h"
-#include "shmem.h"
 
 /* Base backups and pg_rewind skip names that start with "pgsql_tmp", so no copy inherits these. */
 #define PGQ_DAMAGE_FILE_PREFIX	"pg_quorum/pgsql_tmp.damage."

@@ -18,7 +18,7 @@
 
 #include "access/xlogdefs.h"
 
-#include "files.h"
+#include "base/files.h"
 #include "net/replace_file.h"
 #include "peer_info_files.h"
 

@@ -20,10 +20,10 @@
 #include "miscadmin.h"
 #include "utils/guc.h"
 
+#include "base/conninfo.h"
+#include "base/files.h"
+#include "base/guc.h"
 #include "certificate_files.h"
-#include "conninfo.h"
-#include "files.h"
-#include "guc.h"
 #include "net/replace_file.h"
 #include "shared/cluster_certificates.h"
 #include "shared/key_directory.h"

@@ -14,9 +14,9 @@
 #include "lib/stringinfo.h"
 #include "storage/fd.h"
 
-#include "conninfo.h"
-#include "files.h"
-#include "guc.h"
+#include "base/conninfo.h"
+#include "base/files.h"
+#include "base/guc.h"
 #include "passfile.h"
 
 /*

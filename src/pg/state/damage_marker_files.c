@@ -17,10 +17,10 @@
 
 #include "miscadmin.h"
 
+#include "base/files.h"
+#include "base/shmem.h"
 #include "damage_marker_files.h"
-#include "files.h"
 #include "net/replace_file.h"
-#include "shmem.h"
 
 typedef struct DamageShared
 {
