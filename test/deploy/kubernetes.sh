@@ -261,8 +261,9 @@ step_all_options()
 	kubectl create secret generic all-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt --dry-run=client -o yaml |
 		kubectl apply -f -
 	survive 'rollout behind the poolers' without_errors roll_out --set settings.work_mem=5MB
-	wait_until 180 'the poolers present the renewed certificate' presents_certificate \
-		"$(kubectl get service all-pooler -o 'jsonpath={.spec.clusterIP}')" tls.crt
+	for address in $(poolers -o 'jsonpath={.items[*].status.podIP}'); do
+		wait_until 180 "the pooler at $address presents the renewed certificate" presents_certificate "$address" tls.crt 6432
+	done
 	kubectl delete pod $writer
 	remove_release
 }

@@ -13,11 +13,10 @@ issue_certificate()
 		-keyout "$file.key" -out "$file.crt"
 }
 
-# presents_certificate ADDRESS FILE: succeeds if the PostgreSQL server at the address presents this
-# certificate.
+# presents_certificate ADDRESS FILE [PORT]: succeeds if the server at the address presents this certificate.
 presents_certificate()
 {
-	[ "$(openssl s_client -starttls postgres -connect "$1:5432" </dev/null | openssl x509 -noout -serial)" = "$(openssl x509 -in "$2" -noout -serial)" ]
+	[ "$(openssl s_client -starttls postgres -connect "$1:${3:-5432}" </dev/null | openssl x509 -noout -serial)" = "$(openssl x509 -in "$2" -noout -serial)" ]
 }
 
 # The variables of the manual's pgbackrest.conf.

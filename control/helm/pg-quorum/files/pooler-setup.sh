@@ -39,7 +39,7 @@ until create_role && balancer=$(pg_quorum uri --format=haproxy --http-port=8008)
 done
 
 # HAProxy ignores the search domains.  It looks for the highest possible number of pods, so that scaling needs no restart.
-# It keeps the last addresses while DNS fails or a pod is recreated.
+# It keeps the last addresses while DNS fails.
 domain=$(hostname --domain)
 cat >haproxy.cfg <<END
 global
@@ -54,7 +54,7 @@ resolvers dns
 $(grep -v '^ *server ' <<<"$balancer")
 END
 for pod in "$1"-{0..6}; do
-	echo "    server $pod $pod.$1-members.${domain#*.}:5432 check port 8008 resolvers dns resolve-prefer ipv4 init-addr none"
+	echo "    server $pod $pod.${domain#*.}:5432 check port 8008 resolvers dns resolve-prefer ipv4 init-addr none"
 done >>haproxy.cfg
 
 certificates=/etc/pg_quorum-tls

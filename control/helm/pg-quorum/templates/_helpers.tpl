@@ -21,7 +21,7 @@
 {{- $name := include "pg-quorum.name" . }}
 {{- $pooler := default (dict) .Values.pooler }}
 {{- range $pooler.enabled | default false | ternary (default 2 $pooler.replicas) 0 | int | until }}
-{{- if . }} {{ end }}{{ $name }}-pooler-{{ . }}.{{ $name }}-poolers
+{{- if . }} {{ end }}{{ $name }}-pooler-{{ . }}
 {{- end }}
 {{- end }}
 

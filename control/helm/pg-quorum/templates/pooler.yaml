@@ -18,22 +18,31 @@ data:
     {{- range $setting, $value := $pooler.settings }}
     {{ $setting }} = {{ include "pg-quorum.text" $value }}
     {{- end }}
+{{- $ports := dict }}
+{{- range $.Values.replicas | int | until }}
+{{- $_ := set $ports (printf "%s-%d" $name .) (dict "postgresql" 5432 "http" 8008) }}
+{{- end }}
+{{- range splitList " " $hosts }}
+{{- $_ := set $ports . (dict "pgbouncer" 6432 "haproxy" 5000) }}
+{{- end }}
+{{- range $pod, $numbers := $ports }}
 ---
-# Gives each pod a DNS name, by which the leader pauses it.
+# The poolers and the leader reach each other at fixed addresses, because DNS returns a recreated pod's old one for 30 seconds.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}-poolers
+  name: {{ $pod }}
   namespace: {{ $.Release.Namespace }}
   labels:
     {{- toYaml $labels | nindent 4 }}
 spec:
-  clusterIP: None
   publishNotReadyAddresses: true
-  selector:
-    {{- toYaml $selector | nindent 4 }}
+  selector: {statefulset.kubernetes.io/pod-name: {{ $pod }}}
   ports:
-    - {name: pgbouncer, port: 6432, targetPort: pgbouncer}
+    {{- range $port, $number := $numbers }}
+    - {name: {{ $port }}, port: {{ $number }}}
+    {{- end }}
+{{- end }}
 ---
 apiVersion: v1
 kind: Service
@@ -74,7 +83,7 @@ metadata:
   labels:
     {{- toYaml $labels | nindent 4 }}
 spec:
-  serviceName: {{ $name }}-poolers
+  serviceName: {{ $name }}-pooler
   replicas: {{ splitList " " $hosts | len }}
   podManagementPolicy: Parallel
   # A restart disconnects the clients, so the user chooses its time.
