@@ -524,6 +524,19 @@ long_links(void)
 	message.proposed_term = 3;
 	test_claim(test_answer(&host, &message) == QUORUM_REFUSED_NOT_READY,
 			   "a vote for the successor gives it time for another slow write");
+
+	follow_over_link(3, 0, 100, 0);
+	leader_resigns(QUORUM_RESIGN_HANDED_OVER, 2);
+	asked_at = host.now.mono;
+	while (host.now.mono < asked_at + 30 * LEASE || host.node.role != QUORUM_ROLE_FOLLOWER)
+		(void) end_round();
+	message = test_from(&host, 2, QUORUM_MSG_VOTE_REQUEST, 2);
+	test_claim(test_answer(&host, &message) == QUORUM_GRANTED, "a successor gets a late vote too");
+	asked_at = host.now.mono;
+	while (host.node.role == QUORUM_ROLE_FOLLOWER)
+		(void) end_round();
+	test_claim(host.now.mono < asked_at + 2 * LEASE,
+			   "... and if it then fails, the voter does not wait as long again");
 }
 
 /* Let node 2 acknowledge so many heartbeats after this time, and return the announced round trip. */
