@@ -240,8 +240,10 @@ sim_outlook_trial(Sim *sim)
 
 	/* Allow extra time for two split votes in a row, which occur in about 1 of 200,000 runs. */
 	until = sim->now + (outlook.works ? 2 : 1) * sim_election_bound(&sim->options);
+
+	/* The first winner counts.  It may hand over at once, as it does if its disk is full (G3). */
 	while (sim->oracle.elections == elections && sim->now < until)
-		sim_run_until(sim, sim->now + sim->options.lease / 2);
+		sim_run_until(sim, sim->now + (ranked ? SIM_MS : sim->options.lease / 2));
 	if (outlook.works && known && sim->oracle.elections == elections)
 		sim_fail(sim, SIM_LIVENESS, "nobody was elected, though a failover would work");
 	if (ranked && sim->nodes[sim->oracle.newest_leader].id != outlook.heir)
