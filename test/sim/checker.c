@@ -374,7 +374,7 @@ sim_check_commit(Sim *sim, SimNode *node, const SimCommit *commit, uint32_t rewo
 		return;
 	}
 	sim_told(sim, commit);
-	sim_lag_note_commit(sim, commit);
+	sim_lag_note_commit(sim, commit, sim_log_end(&node->log).tli);
 	if (oracle->tip.end != 0 && oracle->tip.index <= commit->index &&
 		!sim_log_holds(&node->log, UINT64_MAX, &oracle->tip))
 		sim_fail(sim, SIM_SAFETY,

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "quorum_members.h"
+#include "quorum_walpos.h"
 #include "sim.h"
 
 #define COMMITS_MAX			8192
@@ -23,6 +24,7 @@ typedef struct NodeState
 	QuorumView	view;			/* the view that the node published last */
 	int			replayed;		/* how many of the recorded commits this node has ever replayed */
 	QuorumWalPos highest;		/* its highest replay position on its latest timeline */
+	QuorumWalPos farthest;		/* likewise, but also in WAL that it has lost since */
 	SimTime		checked_at;
 	SimTime		unsound_at;
 	SimTime		exact_at[SIM_NODES];	/* time of the last acceptable report on each member */
@@ -37,6 +39,7 @@ static struct
 	struct
 	{
 		SimCommit	commit;
+		QuorumTerm	term;
 		SimTime		at;
 	}			commits[COMMITS_MAX];
 }			lag;
@@ -78,18 +81,30 @@ sim_lag_worker_starts(const Sim *sim, const SimNode *node)
 
 /* Record that a commit which the quorum holds has been acknowledged to a client. */
 void
-sim_lag_note_commit(const Sim *sim, const SimCommit *commit)
+sim_lag_note_commit(const Sim *sim, const SimCommit *commit, QuorumTerm term)
 {
 	if (!lag.enabled || lag.count == COMMITS_MAX ||
 		(lag.count > 0 && sim->now - lag.commits[lag.count - 1].at < COMMIT_SPACING))
 		return;
 	lag.commits[lag.count].commit = *commit;
+	lag.commits[lag.count].term = term;
 	lag.commits[lag.count++].at = sim->now;
+}
+
+/* Return true if the node has ever replayed the recorded commit with this index. */
+static bool
+has_replayed(const SimNode *node, int index)
+{
+	const NodeState *state = &lag.nodes[node->index];
+	const SimCommit *commit = &lag.commits[index].commit;
+
+	return sim_log_holds(&node->log, state->highest.lsn, commit) ||
+		(lag.commits[index].term == state->farthest.tli && commit->end <= state->farthest.lsn);
 }
 
 /*
  * Record how far the node has replayed.  Call this before the node reports its position.  The node
- * may replay a commit and crash before that commit is acknowledged and recorded.
+ * may replay a commit, crash and lose that WAL before the commit is acknowledged and recorded.
  */
 void
 sim_lag_note_replay(const SimNode *node)
@@ -99,8 +114,9 @@ sim_lag_note_replay(const SimNode *node)
 	if (state->highest.tli < node->core.facts.position.tli || node->core.hard.recovering ||
 		state->highest.lsn < node->core.facts.replay_lsn)
 		state->highest = (QuorumWalPos) {node->core.facts.position.tli, node->core.facts.replay_lsn};
-	while (lag.enabled && state->replayed < lag.count &&
-		   sim_log_holds(&node->log, state->highest.lsn, &lag.commits[state->replayed].commit))
+	if (quorum_walpos_compare(state->highest, state->farthest) > 0)
+		state->farthest = state->highest;
+	while (lag.enabled && state->replayed < lag.count && has_replayed(node, state->replayed))
 		state->replayed++;
 }
 
