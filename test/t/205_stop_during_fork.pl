@@ -49,6 +49,7 @@ my $postmaster = $cluster->postmaster_pid($node);
 kill 'INT', $postmaster;
 ok($cluster->seen_within(30, sub { !QuorumProcesses::runs($postmaster) }),
 	'the server stops although the child has not run');
+unlike($cluster->log_since($node, 0), qr/terminated by signal 9/, "... without waiting for the child's time limit");
 rmdir $held or die "$held: $!";
 $node->_update_pid(0);
 

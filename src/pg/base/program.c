@@ -62,6 +62,8 @@ static sigset_t mask_before;	/* signals were held back */
 static pid_t waiting_pid = 0;	/* the program that runs while its server is asked */
 static uint64 try_until = 0;	/* when pgq_program_try() kills its program; 0 = not in it */
 
+bool		pgq_program_try_is_interruptible = false;
+
 static const char **make_argv(const char *path, const char *const *arguments);
 static void pass_secrets(const PgqConninfoSecrets *secrets);
 static int	read_output(const char *name, int input, pid_t pid, const PgqProgramServer *server,
@@ -435,12 +437,10 @@ pgq_program_pause(int ms)
 static void
 look_around(pid_t pid)
 {
-	if (try_until != 0)
-	{
-		if (pgq_now_mono() >= try_until)
-			(void) kill(-pid, SIGKILL);
+	if (try_until != 0 && pgq_now_mono() >= try_until)
+		(void) kill(-pid, SIGKILL);
+	if (try_until != 0 && !pgq_program_try_is_interruptible)
 		return;
-	}
 	if (shutdown_pending())
 		end_server(pid);
 	if (MyProcPid == PostmasterPid)

@@ -72,9 +72,12 @@ typedef enum PgqProgramOutcome
 	PGQ_PROGRAM_TIMED_OUT
 } PgqProgramOutcome;
 
+/* Set by a process that may exit in pgq_program_try(), so that it does not delay a shutdown. */
+extern bool pgq_program_try_is_interruptible;
+
 /*
  * Run a program that should exit at once, and kill it after ten seconds.  last_line has
- * QUORUM_REASON_SIZE bytes.  No interrupt is processed, so any process may call this.
+ * QUORUM_REASON_SIZE bytes.  By default it processes no interrupt, so any process may call it.
  */
 extern PgqProgramOutcome pgq_program_try(const char *name, const char *const *arguments,
 										 char *last_line);

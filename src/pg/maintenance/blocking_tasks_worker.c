@@ -20,6 +20,7 @@
 
 #include "base/background_worker.h"
 #include "base/files.h"
+#include "base/program.h"
 #include "base/server_log_trim.h"
 #include "base/shmem.h"
 #include "health/health.h"
@@ -343,6 +344,7 @@ void
 pgq_maintenance_main(Datum arg)
 {
 	pgq_bgworker_handle_signals(SignalHandlerForShutdownRequest);
+	pgq_program_try_is_interruptible = true;
 	pgq_bgworker_connect_db_as_superuser(NULL, InvalidOid);
 	pgq_database_list_save();
 	StartTransactionCommand();
