@@ -1,7 +1,7 @@
 # docs/kubernetes.md describes the installation and the operations.
 
-# The number of database pods.  With 2, a witness pod is the third voter.  Before a change deletes a pod, remove its member
-# with "pg_quorum remove".
+# The number of database pods.  With 2, a witness pod is the third voter.  Its init container reads the cluster secret, but the
+# witness cannot.  Before a change deletes a pod, remove its member with "pg_quorum remove".
 replicas: 3
 
 # The name of the StatefulSet and of the Service for writes.  Default: the name of the release.
@@ -67,7 +67,8 @@ persistence:
     # null selects the storage class of the data.
     storageClass: null
 
-# pgbouncer in transaction mode.  Its clients wait during a switchover or a rollout.
+# pgbouncer in transaction mode.  Its clients wait during a switchover or a rollout.  The chart creates the role quorum_pooler,
+# which reads the password verifiers of ordinary roles every two seconds.
 pooler:
   enabled: false
   replicas: 2
