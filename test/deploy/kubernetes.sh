@@ -10,8 +10,8 @@ set -eu
 . /sources/test/deploy/services.sh
 chart=control/helm/pg-quorum
 state=$LAB/state
-all_steps='lint from_1_4 from_1_9 all_options install delete_leader delete_all rolling_update pod_down lose_claim scale witness pooler
-	keep_secret existing_secret access certificate extension backup restore volumes wal_volume major_upgrade lose_all_claims'
+all_steps='lint from_1_4 from_1_9 all_options install delete_leader delete_all rolling_update stuck_rollout pod_down lose_claim scale
+	witness pooler keep_secret existing_secret access certificate extension backup restore volumes wal_volume major_upgrade lose_all_claims'
 
 # The Helm release under test, and the name of its client pod.
 release=pg writer=writer
@@ -146,7 +146,8 @@ is_unready() { kubectl wait --for=condition=Ready=false "pod/$1" --timeout=0; }
 # client and the kubelet still reach the pod.
 cut_off()
 {
-	for address in $(select_pods '' --field-selector "metadata.name!=$1" -o 'jsonpath={.items[*].status.podIP}'); do
+	for address in $(kubectl get pods,services -l "app.kubernetes.io/instance=$release" --field-selector "metadata.name!=$1" \
+		-o 'jsonpath={.items[*].status.podIP} {.items[*].spec.clusterIP}' | sed s/None//); do
 		firewall "$1" -A INPUT -s "$address" -j DROP
 		firewall "$1" -A OUTPUT -d "$address" -j DROP
 	done
@@ -333,13 +334,27 @@ step_rolling_update()
 	# shellcheck disable=SC2016
 	text='$$ $(POD_NAME) $1'
 	since=$(now_ms) connections=$(($(sql pg-0 'SHOW max_connections') + 10))
-	eval "$(block 'settings.shared_buffers' | sed 's/=2GB/=64MB/')" --set settings.max_connections=$connections '--set-literal "settings.shop.text=$text"'
+	eval "$(block 'settings.shared_buffers' | sed 's/=2GB/=64MB/')" --set settings.max_connections=$connections '--set-literal "settings.syslog_ident=$text"'
 	await_rollout
 	figure 'duration of the update' $(($(now_ms) - since))
 	verify 3
 	for pod in pg-0 pg-1 pg-2; do expect "max_connections of $pod" "$(sql $pod 'SHOW max_connections')" $connections; done
-	expect 'a setting with dollar signs' "$(sql pg-0 'SHOW shop.text')" "$text"
+	expect 'a setting with dollar signs' "$(sql pg-0 'SHOW syslog_ident')" "$text"
 	report_pause 1000
+}
+
+# A pod that refuses a setting stops the rollout.  Kubernetes 1.34 replaces that pod after the correction.
+step_stuck_rollout()
+{
+	since=$(now_ms) ids=$(pod_ids)
+	upgrade --set settings.temp_buffers=many
+	wait_until 180 'pg-2 refuses the setting' has_logged pg-2 'temp_buffers.*many'
+	wait_until 60 'the client writes' has_written_since "$(now_ms)"
+	expect 'the other pods' "$(pod_ids | cut -d' ' -f1,2)" "${ids% *}"
+	roll_out --set settings.temp_buffers=9MB
+	verify 3
+	expect 'temp_buffers' "$(sql pg-0 'SHOW temp_buffers')" 9MB
+	report_pause
 }
 
 # refused POD COMMAND...: checks that the Helm command fails because the pod is down, and restarts no pod.
