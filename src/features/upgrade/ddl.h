@@ -82,7 +82,7 @@ extern void pgq_keyless_unpublish_before_set_unlogged(PgqDdlCommand *command) pg
 extern void pgq_ddl_run_followup_sql(const PgqDdlCommand *command) pg_attribute_hot;
 
 /* ddl_capture.c */
-extern void pgq_ddl_capture_login_change(const Node *stmt) pg_attribute_hot;
+extern void pgq_ddl_capture_login_change(const Node *stmt);
 extern void pgq_ddl_capture_rule_change(const char *call);
 extern bool pgq_ddl_is_temp_relation(const RangeVar *relation);
 

@@ -436,7 +436,7 @@ reject_if_access_would_survive(const Node *stmt)
 /*
  * After a command has set a password or dropped roles, record commands that end the old logins in
  * the other cluster too.  A dropped role remains there until the cutover (see PgqPrivilegeChange).
- * Called from the ProcessUtility hook.
+ * Called from the ProcessUtility hook if pgq_ddl_is_replicated_global_command() is true.
  */
 void
 pgq_ddl_capture_login_change(const Node *stmt)
@@ -445,7 +445,7 @@ pgq_ddl_capture_login_change(const Node *stmt)
 	const AlterRoleStmt *alter = (const AlterRoleStmt *) stmt;
 	ListCell   *cell;
 
-	if (!pgq_ddl_is_replicated_global_command(stmt) || !is_for_both_clusters())
+	if (!is_for_both_clusters())
 		return;
 	if (!is_capture_installed())
 		reject_if_access_would_survive(stmt);
