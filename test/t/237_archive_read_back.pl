@@ -157,6 +157,12 @@ $first->command_ok([ @basebackup, $first->connstr('postgres'), '--target=blackho
 $first->command_fails([ @basebackup, $first->connstr('postgres'), '--target=server:/nonexistent/backup' ],
 	'one that fails');
 $first->safe_psql('postgres', q{SELECT pg_backup_start('unfinished', true)});
+$first->safe_psql('postgres', 'CREATE ROLE application LOGIN');
+my $lsn = $first->lsn('flush');
+$first->connect_fails(
+	$first->connstr('postgres') . " user=application replication=database application_name='pg_quorum backup $lsn'",
+	'a role without REPLICATION announces a backup',
+	expected_stderr => qr/to start (walsender|WAL sender)/);
 archived_row();
 wait_until_read_back('at the start');
 is((progress($first))[2], $known, 'none of them counts as a backup');

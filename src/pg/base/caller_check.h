@@ -9,11 +9,18 @@
 
 #include "miscadmin.h"
 
-/* Raise an error unless the current user is a superuser or has REPLICATION, as members do. */
+/* Return true for a superuser, and for a role with REPLICATION, as that of the members. */
+static inline bool
+pgq_role_may_replicate(Oid role)
+{
+	return superuser_arg(role) || has_rolreplication(role);
+}
+
+/* Raise an error unless the current user is such a role. */
 static inline void
 pgq_require_superuser_or_replication(const char *action)
 {
-	if (!superuser() && !has_rolreplication(GetUserId()))
+	if (!pgq_role_may_replicate(GetUserId()))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser or have the REPLICATION attribute to %s", action)));
