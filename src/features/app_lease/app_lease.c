@@ -28,16 +28,10 @@
 
 #include "app_lease.h"
 #include "base/compat.h"
+#include "base/libpq_backend.h"
 #include "commit/commit_level.h"
 #include "commit/commit_gate_and_lease.h"
 #include "sql/sql.h"
-
-/*
- * Avoid including the GSSAPI headers, which may not be installed.  This does not change the layout
- * of struct Port.
- */
-#undef ENABLE_GSS
-#include "libpq/libpq-be.h"
 
 PG_FUNCTION_INFO_V1(pgq_acquire);
 PG_FUNCTION_INFO_V1(pgq_renew);

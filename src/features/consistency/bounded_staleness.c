@@ -45,16 +45,13 @@
 #include "utils/varlena.h"
 
 #include "base/compat.h"
+#include "base/libpq_backend.h"
 #include "base/shmem.h"
 #include "commit/fence.h"
 #include "commit/replay_staleness.h"
 #include "commit/read_level.h"
 #include "commit/replay_deadlock.h"
 #include "consistency.h"
-
-/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
-#undef ENABLE_GSS
-#include "libpq/libpq.h"
 
 #define SQLSTATE_DATA_TOO_OLD	MAKE_SQLSTATE('Q', 'R', '0', '0', '3')
 

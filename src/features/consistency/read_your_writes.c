@@ -20,16 +20,13 @@
 #include "utils/inval.h"
 #include "utils/snapmgr.h"
 
+#include "base/libpq_backend.h"
 #include "base/server_layout.h"
 #include "base/shmem.h"
 #include "commit/fence.h"
 #include "commit/replay_deadlock.h"
 #include "consistency.h"
 #include "redo/replay_batching.h"
-
-/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
-#undef ENABLE_GSS
-#include "libpq/libpq.h"
 
 #define SQLSTATE_POSITION_TIMEOUT	MAKE_SQLSTATE('Q', 'R', '0', '0', '1')
 #define SQLSTATE_POSITION_LOST		MAKE_SQLSTATE('Q', 'R', '0', '0', '2')

@@ -42,20 +42,16 @@
 #include "utils/wait_event.h"
 
 #include "auth/auth.h"
+#include "base/caller_check.h"
 #include "base/compat.h"
 #include "base/conninfo.h"
+#include "base/libpq_backend.h"
 #include "commit/commit_gate_and_lease.h"
 #include "commit/session_promotion_wait.h"
 #include "core/quorum_members.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
 #include "walsender/revocation.h"
-
-/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
-#undef ENABLE_GSS
-#include "libpq/auth.h"
-#include "libpq/hba.h"
-#include "libpq/libpq.h"
 
 #define CHALLENGE_SIZE	32
 
@@ -187,7 +183,7 @@ pgq_proxy_answer_inquiry_and_exit_if_asked(const Port *port)
 	if (port->cmdline_options == NULL || !pgq_is_member())
 		return;
 	role = get_role_oid(port->user_name, true);
-	if (!OidIsValid(role) || !(has_rolreplication(role) || superuser_arg(role)))
+	if (!pgq_role_may_replicate(role))
 		return;
 	answer = pgq_proxy_answer_inquiry(port);
 	if (answer == NULL)

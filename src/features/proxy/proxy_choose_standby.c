@@ -16,17 +16,14 @@
 
 #include "access/xlog.h"
 #include "common/hashfn.h"
+#include "common/ip.h"
 #include "miscadmin.h"
 
+#include "base/libpq_backend.h"
 #include "base/shmem.h"
 #include "core/quorum_members.h"
 #include "proxy.h"
 #include "sql/sql.h"
-
-/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
-#undef ENABLE_GSS
-#include "common/ip.h"
-#include "libpq/libpq-be.h"
 
 /* These exceed any hash value. */
 #define BACKLOG_PENALTY		(UINT64CONST(1) << 32)

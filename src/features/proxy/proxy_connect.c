@@ -20,15 +20,12 @@
 
 #include "base/conninfo.h"
 #include "base/guc.h"
+#include "base/libpq_backend.h"
 #include "base/remote_query.h"
 #include "base/shmem.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
 #include "stream/follow_leader.h"
-
-/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
-#undef ENABLE_GSS
-#include "libpq/libpq-be.h"
 
 #define LOGIN_TIMEOUT_US		UINT64CONST(5000000)
 #define INQUIRY_TIMEOUT_US		UINT64CONST(2000000)	/* for a session that may stay here */

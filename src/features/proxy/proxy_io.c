@@ -47,14 +47,10 @@
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
+#include "base/libpq_backend.h"
 #include "base/shmem.h"
 #include "commit/switchover_drain.h"
 #include "proxy.h"
-
-/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
-#undef ENABLE_GSS
-#include "libpq/auth.h"
-#include "libpq/libpq.h"
 
 #define CHUNK_SIZE				16384
 #define STARTUP_RESPONSE_MAX	(1024 * 1024)	/* generous, since a login trigger may send

@@ -13,12 +13,9 @@
 #include "miscadmin.h"
 #include "port/pg_bswap.h"
 
-#include "proxy.h"
-
-/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
-#undef ENABLE_GSS
+#include "base/libpq_backend.h"
 #include "base/server_layout.h"
-#include "libpq/libpq.h"
+#include "proxy.h"
 
 #define NOTIFICATION	'A'
 #define READY_FOR_QUERY	'Z'

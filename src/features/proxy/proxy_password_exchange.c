@@ -16,13 +16,8 @@
 #include "storage/ipc.h"
 
 #include "base/compat.h"
+#include "base/libpq_backend.h"
 #include "proxy.h"
-
-/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
-#undef ENABLE_GSS
-#include "libpq/auth.h"
-#include "libpq/libpq.h"
-#include "libpq/scram.h"
 
 #define PASSWORD_MSG			'p'
 #define PASSWORD_MSG_MAX_BYTES	65535

@@ -28,11 +28,8 @@
 #include "utils/timeout.h"
 #include "utils/timestamp.h"
 
+#include "base/libpq_backend.h"
 #include "proxy.h"
-
-/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
-#undef ENABLE_GSS
-#include "libpq/libpq.h"
 
 #define LOST_AFTER_RETRANSMITS	6	/* with exponential backoff, about 13 s on a local network */
 #define CHECK_INTERVAL_MS		5000

@@ -38,15 +38,12 @@
 #include "base/background_worker.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
+#include "base/libpq_backend.h"
 #include "base/shmem.h"
 #include "commit/commit_gate_and_lease.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
 #include "state/database_list_file.h"
-
-/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
-#undef ENABLE_GSS
-#include "libpq/auth.h"
 
 #define ROLE_RETRY_INTERVAL_US	UINT64CONST(1000000)
 

@@ -30,12 +30,10 @@
 #include "utils/relcache.h"
 
 #include "auth/auth.h"
+#include "base/caller_check.h"
 #include "base/compat.h"
+#include "base/libpq_backend.h"
 #include "proxy.h"
-
-/* Avoid needing the GSSAPI headers.  The layout of struct Port is the same without them. */
-#undef ENABLE_GSS
-#include "libpq/libpq-be.h"
 
 #define CONNECT_TO_SETTING		"quorum.connect_to"
 #define ALLOW_PROXY_SETTING		"quorum.allow_proxy"
@@ -287,7 +285,7 @@ pgq_proxy_route(const PgqLoginProfile *profile)
 static bool
 is_administrative_session(PgqLoginProfile profile, GucSource source)
 {
-	if (superuser_arg(profile.role) || has_rolreplication(profile.role))
+	if (pgq_role_may_replicate(profile.role))
 		return source < (MyProcPort->raddr.addr.ss_family == AF_UNIX ? PGC_S_CLIENT : PGC_S_USER) ||
 			pgq_own_session_has_name(MyProcPort->application_name);
 	pgq_proxy_read_privileges(&profile);
@@ -341,7 +339,7 @@ pgq_proxy_warn_if_session_ignores_setting(const PgqLoginProfile *profile)
 	GucSource	source;
 
 	if (resolve_connect_to(profile, &source) == PGQ_ROUTE_HERE ||
-		(source < PGC_S_USER && (superuser_arg(role) || has_rolreplication(role))))
+		(source < PGC_S_USER && pgq_role_may_replicate(role)))
 		return;
 	if (profile->is_privileged)
 		warn_about_privileged_role(role);

@@ -209,6 +209,16 @@ run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *r
 	return outcome;
 }
 
+/* Return a connection string for our database on the member, or NULL if none can be built. */
+static char *
+build_trial_conninfo(const QuorumMember *member)
+{
+	char	   *error;
+
+	return pgq_conninfo_for_member_sql_session(member, get_database_name(MyDatabaseId),
+											   "pg_quorum trial", &error);
+}
+
 /*
  * Connect to a member and try the configuration change in "payload" there temporarily.  Returns
  * CANARY_NOT_TESTED if the member is unreachable.
@@ -216,10 +226,7 @@ run_canary_test(PGconn *conn, const char *conninfo, const char *payload, char *r
 static CanaryResult
 test_change_on_member(const QuorumMember *member, const char *payload, char *reason)
 {
-	char	   *conninfo_error;
-	char	   *conninfo =
-		pgq_conninfo_for_member_sql_session(member, get_database_name(MyDatabaseId),
-											"pg_quorum trial", &conninfo_error);
+	char	   *conninfo = build_trial_conninfo(member);
 	PGconn	   *conn = conninfo != NULL ?
 		pgq_canary_connect(conninfo, pgq_now_mono() + RESPONSE_TIMEOUT_US) : NULL;
 	volatile CanaryResult outcome = CANARY_NOT_TESTED;
@@ -245,10 +252,7 @@ test_change_on_member(const QuorumMember *member, const char *payload, char *rea
 bool
 pgq_canary_member_accepts_clients(const QuorumMember *member, char *reason)
 {
-	char	   *conninfo_error;
-	char	   *conninfo =
-		pgq_conninfo_for_member_sql_session(member, get_database_name(MyDatabaseId),
-											"pg_quorum trial", &conninfo_error);
+	char	   *conninfo = build_trial_conninfo(member);
 
 	return conninfo != NULL && test_client_connection(conninfo, "0", reason) == CANARY_PASSED;
 }
@@ -279,10 +283,7 @@ typedef struct MemberCheck
 static const char *
 first_matching_check_reason(const QuorumMember *member, const MemberCheck *checks, int count)
 {
-	char	   *conninfo_error;
-	char	   *conninfo =
-		pgq_conninfo_for_member_sql_session(member, get_database_name(MyDatabaseId),
-											"pg_quorum trial", &conninfo_error);
+	char	   *conninfo = build_trial_conninfo(member);
 	PGconn	   *conn = conninfo != NULL ?
 		pgq_canary_connect(conninfo, pgq_now_mono() + RESPONSE_TIMEOUT_US) : NULL;
 	const char *volatile reason = NULL;

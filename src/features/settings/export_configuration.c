@@ -21,12 +21,9 @@
 #include "base/conninfo.h"
 #include "base/files.h"
 #include "base/guc.h"
+#include "base/libpq_backend.h"
 #include "settings.h"
 #include "sql/sql.h"
-
-/* libpq's backend headers would otherwise need the GSSAPI headers, which may not be installed. */
-#undef ENABLE_GSS
-#include "libpq/hba.h"
 
 PG_FUNCTION_INFO_V1(pgq_get_configuration);
 

@@ -27,14 +27,10 @@
 
 #include "base/compat.h"
 #include "base/files.h"
+#include "base/libpq_backend.h"
 #include "net/messages_matched_by_cli.h"
 #include "preflight/preflight.h"
 #include "settings.h"
-
-/* libpq's backend headers would otherwise need the GSSAPI headers, which may not be installed. */
-#undef ENABLE_GSS
-#include "libpq/hba.h"
-#include "libpq/libpq.h"
 
 #define RULES_FILE	"pg_quorum.hba"	/* relative to the data directory */
 

@@ -13,6 +13,7 @@
 #include "postgres.h"
 
 #include "funcapi.h"
+#include "libpq/ifaddr.h"
 #include "storage/fd.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
@@ -23,13 +24,9 @@
 #include "base/compat.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
+#include "base/libpq_backend.h"
 #include "base/valid_text.h"
 #include "settings.h"
-
-/* libpq's backend headers would otherwise need the GSSAPI headers, which may not be installed. */
-#undef ENABLE_GSS
-#include "libpq/hba.h"
-#include "libpq/ifaddr.h"
 
 /* How many of a rule's connections an earlier line matches.  Ordered, so that Min() combines. */
 typedef enum Coverage

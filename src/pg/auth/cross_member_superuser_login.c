@@ -34,13 +34,10 @@
 #include "auth.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
+#include "base/libpq_backend.h"
 #include "base/shmem.h"
 #include "core/quorum_members.h"
 #include "stream/proof.h"
-
-/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
-#undef ENABLE_GSS
-#include "libpq/auth.h"
 
 #define PROOF_SETTING			"quorum.owner_proof"
 

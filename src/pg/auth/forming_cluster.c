@@ -27,13 +27,10 @@
 #include "base/conninfo.h"
 #include "base/files.h"
 #include "base/guc.h"
+#include "base/libpq_backend.h"
 #include "base/shmem.h"
 #include "core/quorum_types.h"
 #include "net/forming_marker.h"
-
-/* libpq's backend headers would otherwise need the GSSAPI headers, which may not be installed. */
-#undef ENABLE_GSS
-#include "libpq/libpq-be.h"
 
 #define MARKER_LINE_SIZE	(QUORUM_HOST_SIZE + 8)
 

@@ -18,11 +18,8 @@
 
 #include "auth.h"
 #include "base/compat.h"
+#include "base/libpq_backend.h"
 #include "base/program.h"
-
-/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
-#undef ENABLE_GSS
-#include "libpq/auth.h"
 
 /*
  * Return true if the application_name, which may be NULL, is "pg_quorum" or "pg_quorum PURPOSE".

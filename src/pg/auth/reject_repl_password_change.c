@@ -25,17 +25,10 @@
 #include "auth.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
+#include "base/libpq_backend.h"
 #include "base/shmem.h"
 #include "credentials/passfile.h"
 #include "shared/password_policy.h"
-
-/*
- * Build without the GSSAPI headers, which the includes below would need and which may not be
- * installed.
- */
-#undef ENABLE_GSS
-#include "libpq/hba.h"
-#include "libpq/libpq-be.h"
 
 /*
  * Return the role's stored password (rolpassword) as a palloc'd string, or NULL if the role does

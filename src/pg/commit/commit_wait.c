@@ -36,16 +36,13 @@
 #include "utils/timestamp.h"
 #include "utils/wait_event.h"
 
+#include "base/libpq_backend.h"
 #include "commit_wait.h"
 #include "commit_gate_and_lease.h"
 #include "confirmed_wal.h"
 #include "ledger.h"
 #include "preflight/preflight.h"
 #include "site_lag_throttle.h"
-
-/* Port keeps its layout without the GSSAPI headers, which a build need not have. */
-#undef ENABLE_GSS
-#include "libpq/libpq-be.h"
 
 /* ---- In a session: holds cancel and terminate back while a commit waits for the quorum ------ */
 

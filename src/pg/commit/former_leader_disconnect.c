@@ -27,15 +27,12 @@
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
+#include "base/libpq_backend.h"
 #include "boot/boot.h"
 #include "former_leader_disconnect.h"
 #include "switchover_drain.h"
 #include "commit_gate_and_lease.h"
 #include "wal/controlfile.h"
-
-/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
-#undef ENABLE_GSS
-#include "libpq/auth.h"
 
 /*
  * How long a new connection waits on a former leader, which will either restart or resume service.

@@ -35,17 +35,14 @@
 #include "utils/timeout.h"
 #include "utils/wait_event.h"
 
+#include "base/caller_check.h"
 #include "base/compat.h"
+#include "base/libpq_backend.h"
 #include "base/program.h"
 #include "health/health.h"
 #include "pages_ahead.h"
 #include "session_promotion_wait.h"
 #include "standby_cluster_readonly.h"
-
-/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
-#undef ENABLE_GSS
-#include "libpq/auth.h"
-#include "libpq/libpq.h"
 
 /*
  * A promotion that takes longer than this is in trouble, and the client should try another server.
@@ -184,8 +181,7 @@ pgq_session_is_admin_or_monitor(void)
 	Oid			schema = get_namespace_oid("quorum", true);
 	Oid			status = OidIsValid(schema) ? get_relname_relid("status", schema) : InvalidOid;
 
-	if (superuser_arg(user) || has_rolreplication(user) ||
-		has_privs_of_role(user, ROLE_PG_MONITOR))
+	if (pgq_role_may_replicate(user) || has_privs_of_role(user, ROLE_PG_MONITOR))
 		return true;
 	return OidIsValid(status) && pg_class_aclcheck(status, user, ACL_SELECT) == ACLCHECK_OK;
 }

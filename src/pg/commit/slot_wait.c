@@ -21,14 +21,11 @@
 #include "tcop/tcopprot.h"
 #include "utils/fmgroids.h"
 
+#include "base/libpq_backend.h"
 #include "base/server_layout.h"
 #include "confirmed_wal.h"
 #include "slot_wait.h"
 #include "slotsync/slotsync.h"
-
-/* libpq's backend headers would otherwise need the GSSAPI headers, which may not be installed. */
-#undef ENABLE_GSS
-#include "libpq/libpq.h"
 
 #define WAIT_TIMEOUT_US		(60 * UINT64CONST(1000000))
 

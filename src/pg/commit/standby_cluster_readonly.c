@@ -36,6 +36,7 @@
 #include "utils/lsyscache.h"
 #include "utils/wait_event.h"
 
+#include "base/caller_check.h"
 #include "base/compat.h"
 #include "base/shmem.h"
 #include "base/stop_backend.h"
@@ -335,8 +336,8 @@ pgq_standby_cluster_check_login(const char *user)
 	if (likely(!pgq_is_standby_cluster()))
 		return;
 	role = get_role_oid(user, true);
-	if (OidIsValid(role) && (superuser_arg(role) || has_rolreplication(role) ||
-							 has_privs_of_role(role, ROLE_PG_MONITOR)))
+	if (OidIsValid(role) &&
+		(pgq_role_may_replicate(role) || has_privs_of_role(role, ROLE_PG_MONITOR)))
 		return;
 	wait_for_cutover();
 	if (pgq_is_standby_cluster())
@@ -366,7 +367,7 @@ pgq_standby_cluster_check_query(List *range_table)
 	ListCell   *cell;
 
 	if (likely(!pgq_is_standby_cluster()) || MyBackendType != B_BACKEND ||
-		superuser_arg(GetAuthenticatedUserId()) || has_rolreplication(GetAuthenticatedUserId()))
+		pgq_role_may_replicate(GetAuthenticatedUserId()))
 		return;
 	foreach(cell, range_table)
 	{

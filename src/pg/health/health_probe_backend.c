@@ -23,11 +23,8 @@
 #include "miscadmin.h"
 #include "storage/ipc.h"
 
+#include "base/libpq_backend.h"
 #include "health.h"
-
-/* The layout of Port is the same without GSSAPI, whose headers may not be installed. */
-#undef ENABLE_GSS
-#include "libpq/libpq.h"
 
 /*
  * Base backups, rewinds and clones skip names that start with pgsql_tmp.  The file is not in

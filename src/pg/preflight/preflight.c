@@ -31,13 +31,9 @@
 #include "base/compat.h"
 #include "base/config_file.h"
 #include "base/files.h"
+#include "base/libpq_backend.h"
 #include "core/quorum_types.h"
 #include "preflight.h"
-
-/* The libpq headers below would include the GSSAPI headers, which may not be installed. */
-#undef ENABLE_GSS
-#include "libpq/hba.h"
-#include "libpq/libpq.h"
 
 static bool check_all_settings(const ConfigVariable *changes, char *problem);
 static bool is_overridden_by_later_line(const ConfigVariable *setting);

@@ -20,14 +20,11 @@
 
 #include "base/config_file.h"
 #include "base/files.h"
+#include "base/libpq_backend.h"
 #include "core/quorum_types.h"
 #include "credentials/certificate_files.h"
 #include "preflight.h"
 #include "shared/key_directory.h"
-
-/* The libpq headers below would include the GSSAPI headers, which may not be installed. */
-#undef ENABLE_GSS
-#include "libpq/libpq.h"
 
 /* ---- libraries ------------------------------------------------------------------------------- */
 

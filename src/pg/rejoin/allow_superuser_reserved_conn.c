@@ -22,13 +22,10 @@
 #include "utils/guc.h"
 
 #include "base/compat.h"
+#include "base/libpq_backend.h"
 #include "base/program.h"
 #include "base/shmem.h"
 #include "rejoin.h"
-
-/* The GSSAPI headers may not be installed, and struct Port has the same layout without them. */
-#undef ENABLE_GSS
-#include "libpq/auth.h"
 
 /* Transaction callback: be an ordinary backend again when the startup transaction ends. */
 static void

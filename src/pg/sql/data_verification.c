@@ -30,6 +30,7 @@
 #include "utils/pg_lsn.h"
 #include "utils/syscache.h"
 
+#include "base/caller_check.h"
 #include "base/compat.h"
 #include "base/conninfo.h"
 #include "base/files.h"
@@ -62,7 +63,7 @@ typedef struct PageRange
 static void
 require_replication_role(void)
 {
-	if (!superuser() && !has_rolreplication(GetUserId()))
+	if (!pgq_role_may_replicate(GetUserId()))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("permission denied to verify the data of this member"),

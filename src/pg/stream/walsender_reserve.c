@@ -19,16 +19,13 @@
 #include "utils/backend_status.h"
 
 #include "base/compat.h"
+#include "base/libpq_backend.h"
 #include "base/program.h"
 #include "base/shmem.h"
 #include "base/stop_backend.h"
 #include "core/quorum_members.h"
 #include "proof.h"
 #include "walsender_reserve.h"
-
-/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
-#undef ENABLE_GSS
-#include "libpq/auth.h"
 
 /*
  * Return true if view->members[index] needs no walsender here, because it is at another site and an

@@ -26,13 +26,10 @@
 #include "base/compat.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
+#include "base/libpq_backend.h"
 #include "core/quorum_members.h"
 #include "core/quorum_message.h"
 #include "revocation.h"
-
-/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
-#undef ENABLE_GSS
-#include "libpq/libpq-be.h"
 
 static struct
 {

@@ -10,9 +10,7 @@
 #include "access/xlogdefs.h"
 #include "port/pg_bswap.h"
 
-/* Build without the GSSAPI headers, which may not be installed.  struct Port keeps its layout. */
-#undef ENABLE_GSS
-#include "libpq/libpq.h"
+#include "base/libpq_backend.h"
 
 #define PGQ_XLOGDATA_HEADER_SIZE	25	/* 'w', start LSN, end of WAL, send time */
 

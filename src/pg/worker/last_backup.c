@@ -18,14 +18,11 @@
 #include "utils/timestamp.h"
 
 #include "base/guc.h"
+#include "base/libpq_backend.h"
 #include "base/server_layout.h"
 #include "maintenance/blocking_tasks_and_probes.h"
 #include "walarchive/walarchive.h"
 #include "worker.h"
-
-/* libpq's backend headers would otherwise need the GSSAPI headers, which may not be installed. */
-#undef ENABLE_GSS
-#include "libpq/libpq.h"
 
 #define ANNOUNCEMENT			"pg_quorum backup %X/%X"	/* an application name, with the LSN */
 #define ANNOUNCE_INTERVAL_US	(60 * UINT64CONST(1000000))
