@@ -79,7 +79,7 @@ sub forward_session
 	return pack('NN', 80877102, $pid);
 }
 
-# Log in to a standby with a role and a database that it has not replayed yet, so that it must query the leader.
+# Log in to a standby with a password and a database that it has not replayed yet, so that it must query the leader.
 sub log_in_during_replay_lag
 {
 	my ($standby, $leader, $tls) = @_;
@@ -94,12 +94,13 @@ sub log_in_during_replay_lag
 	};
 	my $ssl = $tls ? 't' : 'f';
 
+	ask($leader, "CREATE ROLE fresh LOGIN PASSWORD 'first'") // die;
+	wait_until('the role on the standby', sub { ask($standby, q{SELECT to_regrole('fresh')}) });
 	ask($standby, 'SELECT pg_wal_replay_pause()');
-	ask($leader, $_) // die
-	  for "CREATE ROLE fresh LOGIN PASSWORD 'right'", 'CREATE DATABASE tenant',
-	  "ALTER ROLE fresh SET quorum.connect_to = 'leader'";
-	is($where->($standby, ''),
-		"$port{$leader}[0]|$ssl\n", 'a new role logs in through a standby that has not replayed it');
+	ask($leader, $_) // die for 'CREATE DATABASE tenant', "ALTER ROLE fresh SET quorum.connect_to = 'leader'";
+	is($where->($standby, 'password=first'),
+		"$port{$leader}[0]|$ssl\n", 'a role logs in through a standby that has not replayed its database');
+	ask($leader, "ALTER ROLE fresh PASSWORD 'right'") // die;
 	like($where->($standby, 'password=wrong'), qr/password authentication failed/,
 		'a wrong password is rejected there');
 	is($where->($standby, 'options=-cquorum.connect_to=leader'),
