@@ -253,6 +253,8 @@ for my $layout (qw(packaged plain))
 		qr/^\Q$own_rule\E.*^host[^\n]* quorum_replicator /ms,
 		'no rule of the host precedes those of the members');
 	is(ask($tuned, 'SHOW work_mem'), '11MB', 'a setting of the host is kept');
+	must('pg_basebackup', '-D', "$base/backup_$layout", '-h', $sockets, '-p', $port{1}[0], qw(-N -c fast));
+	wait_until('check knows of the base backup', sub { warnings() !~ /no base backup/ });
 	like(
 		warnings(),
 		qr/\AWARN pg_hba.conf of n1 lacks rules that n$tuned has: host all backup \S+ \S+ \S+ - .*\n\z/,
