@@ -32,10 +32,22 @@ sub in_child
 {
 	my ($self, $limit, $code) = @_;
 	defined(my $pid = fork()) or die "fork: $!\n";
-	return if $pid;
+	if ($pid)
+	{
+		push @{ $self->{children} }, $pid;
+		return;
+	}
 	alarm $limit;
 	eval { $code->(); 1 } or print STDERR $@;
 	POSIX::_exit(0);
+}
+
+# Return the number of these children that still run.  One of them may be about to change the leader.
+sub running_children
+{
+	my ($self) = @_;
+	@{ $self->{children} } = grep { waitpid($_, POSIX::WNOHANG()) == 0 } @{ $self->{children} // [] };
+	return scalar @{ $self->{children} };
 }
 
 sub switchover

@@ -220,8 +220,9 @@ sub wait_healthy
 
 	for (;;)
 	{
+		@complaints = $nemesis->running_children ? 'a fault is still being caused' : ();
 		my $leader = leader();
-		@complaints = map { "$_->{name} has not been cloned" } $nemesis->awaiting_clone;
+		push @complaints, map { "$_->{name} has not been cloned" } $nemesis->awaiting_clone;
 		push @complaints, $leader ? $cluster->complaints($leader) : 'nobody leads';
 		return $leader if !@complaints;
 		die "after $heal_limit s: " . join('; ', @complaints) . "\n" if time() > $limit;
