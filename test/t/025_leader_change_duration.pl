@@ -29,7 +29,11 @@ sub write_times
 sub await_write
 {
 	my $now = time();
-	return $cluster->wait_until('a write', sub { max(map { $_->last_time } @writers) > $now });
+	return $cluster->wait_until(
+		'a write',
+		sub {
+			max(map { $_->last_time } @writers) > $now;
+		});
 }
 
 sub last_change
@@ -67,7 +71,9 @@ sub check_change
 	is($new, $cluster->leader->{quorum_name}, '... with the new leader');
 	like(
 		$detail,
-		$new eq $old->{quorum_name} ? qr/^was elected again \(.*$reason/ : qr/^took over from $old->{quorum_name} \(.*$reason/,
+		$new eq $old->{quorum_name}
+		? qr/^was elected again \(.*$reason/
+		: qr/^took over from $old->{quorum_name} \(.*$reason/,
 		'... the old one and the reason');
 	push @summary, qr/^\S+ \S+  $new  leader_changed +term $term $new: \Q$detail\E; writes stopped for \d/;
 
@@ -91,7 +97,7 @@ sub check_change
 		};
 		ok($cluster->seen_within(30, $agrees), "... as the metric and the page of $node->{quorum_name} show");
 	}
-	return $ms;
+	return;
 }
 
 my $await_successor = sub { $cluster->wait_for_leader(not => $_[0], limit => 60) };
@@ -99,11 +105,14 @@ my $start = sub { $cluster->start_without_waiting($_[0]) };
 
 check_change('a kill', 'failed or stopped', sub { $cluster->kill_postmaster($_[0]); $await_successor->(@_) }, $start);
 check_change('a lost host', 'no heartbeat', sub { $cluster->kill_all($_[0]); $await_successor->(@_) }, $start);
-check_change('a freeze', 'no heartbeat', sub { $cluster->freeze($_[0]); $await_successor->(@_) },
+check_change(
+	'a freeze', 'no heartbeat',
+	sub { $cluster->freeze($_[0]); $await_successor->(@_) },
 	sub { $cluster->thaw($_[0]) });
 
-# A long transaction makes new ones wait for the drain.
-my $drained_ms = check_change(
+# A transaction makes new ones wait for the drain until it is a second old, so that wait varies with the load.
+my $drained = $cluster->leader;
+check_change(
 	'a switchover',
 	'handed over',
 	sub {
@@ -114,7 +123,11 @@ my $drained_ms = check_change(
 		$operator->send('SELECT quorum.switchover()');
 		$await_successor->(@_);
 	});
-cmp_ok($drained_ms, '>', 800, '... including the drain');
+my $omitted_ms = $drained->safe_psql(
+	'postgres', q{
+	SELECT 1000 * extract(epoch FROM ended.at - began.at) - ended.phase_ms FROM quorum.history began, quorum.history ended
+	WHERE began.event = 'hand_over' AND ended.event = 'leader_changed' ORDER BY began.at DESC, ended.at DESC LIMIT 1});
+ok($omitted_ms ne '' && abs($omitted_ms) < 300, '... including the drain') or diag($omitted_ms);
 
 sub await_demotion
 {
@@ -181,8 +194,10 @@ push @summary, qr/ leader_changed .*; writes stopped for an unknown time$/;
 my @history = (qw(pg_quorum history -d), $cluster->leader->connstr('postgres'));
 my @lines = split /\n/, (run_it(@history))[1];
 like($lines[ $_ - @summary ], $summary[$_], "history ends with change $_") for 0 .. $#summary;
-is(join("\n", grep { !/^\d{4}-\d\d-\d\d [\d:.]{12}  n\d  [a-z_]+ / } @lines), '', '... in the format of the other lines');
-is(join(' ', uniq map { join ',', sort keys %$_ } @{ decode_json((run_it(@history, '--json'))[1]) }),
-	'at,detail,event,member,node,phase_ms,term', 'the JSON is still one array of events');
+is(join("\n", grep { !/^\d{4}-\d\d-\d\d [\d:.]{12}  n\d  [a-z_]+ / } @lines),
+	'', '... in the format of the other lines');
+is( join(' ', uniq map { join ',', sort keys %$_ } @{ decode_json((run_it(@history, '--json'))[1]) }),
+	'at,detail,event,member,node,phase_ms,term',
+	'the JSON is still one array of events');
 
 done_testing();
