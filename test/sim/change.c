@@ -444,13 +444,17 @@ round_is_long_enough(const SimOptions *options)
 	return 2 * (options->delay.max + options->fsync.max) < round;
 }
 
-/* T3: return true if the target of a handover can write its vote within its head start. */
+/*
+ * T3: return true if the target of a handover can write its vote within its head start.  A witness
+ * does not time its writes (D3), so the head start must also cover its vote.
+ */
 bool
 sim_head_start_suffices(const SimOptions *options)
 {
 	SimTime		head_start = options->lease < 2 * SIM_SECOND ? options->lease / 2 : SIM_SECOND;
+	int			syncs = options->witnesses > 0 ? 4 : 2;
 
-	return 2 * (options->slow_sync + options->fsync.max) + 4 * options->delay.max < head_start;
+	return syncs * (options->slow_sync + options->fsync.max) + 4 * options->delay.max < head_start;
 }
 
 /* Everybody of the set whom commits wait for follows this leader and could lead. */
