@@ -268,4 +268,13 @@ local $ENV{PGPASSWORD} = 'secret';
 works("without a local rule, $_->[0] uses TCP", command(@$_, '-D', directory(1)))
   for [qw(init --yes)], ['token'], [qw(psql -Xw -c SELECT)], [qw(settings work_mem=5MB --yes)], [qw(uninstall --yes)];
 
+my $stranger = directory(1) . '.stranger';
+append_to_file(directory(1) . '/postgresql.auto.conf', "listen_addresses = ''\n");
+pg_ctl(1, 'restart');
+run_it('initdb', '-N', '-A', 'trust', '-D', $stranger);
+works('another server takes the TCP port',
+	run_it('pg_ctl', '-D', $stranger, '-l', "$stranger/log", '-o', "-p $port{1}[0] -k ''", 'start'));
+like(join(' ', command(@init)), qr/^3 .*no pg_hba.conf entry/s, '... and init does not mistake it for its own');
+run_it('pg_ctl', '-D', $stranger, '-m', 'immediate', 'stop');
+
 done_testing();

@@ -100,7 +100,10 @@ local_login_host(const char *directory, const char *role, const char *dbname, ch
 
 	if (!server_address(directory, &best, port))
 		return NULL;
-	if (try_login(best, *port, role, dbname) >= LOGIN_NEEDS_PASSWORD)
+
+	/* If the server has no listen address, its TCP port may belong to any other program. */
+	if (is_same_value(pid_file_line(directory, 6), "") ||
+		try_login(best, *port, role, dbname) >= LOGIN_NEEDS_PASSWORD)
 		return best;
 	find_config_directory(&server);
 	tcp_hosts[0] = local_login_member_host(&server, &is_own);
