@@ -194,6 +194,7 @@ BEGIN
 				OR (kind IN ('S', 'n') OR name = ANY ('{skip_loaded, take_replicated, get_restart_turns, deliver_secret,
 						stop_replay, read_data_file, setting_values, hba_rules, restart_steps, rotation}'))
 					AND EXISTS (SELECT FROM pg_catalog.pg_default_acl d WHERE d.defaclobjtype::text = x.kind AND
+						d.defaclnamespace IN (0, 'quorum'::regnamespace) AND
 						d.defaclacl @> makeaclitem(x.grantee, d.defaclrole, x.privilege_type, false))
 		)
 		SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS grantee,

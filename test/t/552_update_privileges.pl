@@ -124,6 +124,15 @@ SQL
 	$node->safe_psql('postgres', $reset);
 }
 
+is($node->safe_psql('postgres', <<"SQL"), 't', 'default privileges in another schema are no reason to revoke a grant');
+CREATE EXTENSION pg_quorum VERSION '1.9';
+ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO "An app";
+GRANT SELECT ON ALL TABLES IN SCHEMA quorum TO "An app";
+ALTER EXTENSION pg_quorum UPDATE;
+SELECT has_table_privilege('An app', 'quorum.status', 'SELECT');
+$reset
+SQL
+
 # The query in the release notes revokes the rest.
 my ($revokes) =
   slurp_file("$FindBin::RealBin/../../docs/releases.md") =~ /^### Check default privileges.*?```sql\n(.*?)```/ms;
