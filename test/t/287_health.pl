@@ -327,8 +327,16 @@ follow_advice(
 	solved => sub { (on(1, 'status'))[0] == 0 });
 ask(3, $_) for "ALTER SYSTEM SET quorum.http_address = '127.0.0.1:$http{3}{http_port}'", 'SELECT pg_reload_conf()';
 wait_until_healthy();
+my $copy = directory(3) . '.before-join';
 like(
-	join(' ', run_it('pg_quorum', 'status', '-D', directory(3) . '.before-join')),
+	join(' ', run_it('pg_quorum', 'pause', '-D', $copy)),
+	qr/\A[3] .*error: no server is running/s,
+	"a copy of a running member's directory does not lead to its cluster");
+my $addresses = slurp_file("$copy/pg_quorum/members");
+truncate "$copy/pg_quorum/members", 0;
+append_to_file("$copy/pg_quorum/members", "127.0.0.1 $port{4}[0]\n$addresses");
+like(
+	join(' ', run_it('pg_quorum', 'status', '-D', $copy)),
 	qr/\A[1]  healthy: .*no server is running/s,
 	'without the local server, status fails even in a healthy cluster');
 

@@ -339,7 +339,8 @@ may_be_restarting(const char *directory)
 
 /*
  * Return true if the command can use other members although no server runs in "directory", and warn
- * about that once.
+ * about that once.  If a server runs at the member's own address, the directory is only a copy, and
+ * its user does not expect to change the original cluster.
  */
 static bool
 can_use_other_members(const char *directory)
@@ -350,11 +351,12 @@ can_use_other_members(const char *directory)
 
 	if (requires_local_server || read_member_addresses(directory, &hosts, &ports) < 2)
 		return false;
-	if (!warned)
-	{
-		pg_log_warning("no server is running in data directory \"%s\"", directory);
-		pg_log_warning_detail("The command connects to the members that this server has last known.");
-	}
+	if (warned)
+		return true;
+	if (port_refuses(strsep(&hosts, ","), atoi(ports), DEFAULT_TIMEOUT_SECONDS * 1000) == NULL)
+		return false;
+	pg_log_warning("no server is running in data directory \"%s\"", directory);
+	pg_log_warning_detail("The command connects to the members that this server has last known.");
 	warned = true;
 	return true;
 }
