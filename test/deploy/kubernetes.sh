@@ -58,8 +58,8 @@ lose_claims()
 
 remove_release()
 {
-	helm uninstall "$release" --cascade foreground --wait
-	kubectl delete pvc -l "app.kubernetes.io/instance=$release"
+	helm uninstall "$release" --cascade foreground
+	kubectl delete statefulset,pvc -l "app.kubernetes.io/instance=$release"
 	kubectl delete secret "$release" --ignore-not-found
 }
 
@@ -431,7 +431,7 @@ step_scale()
 
 	# Scale up again.  pg-3 gets a new volume.  pg-4 keeps that of a removed member, and must report the
 	# removal.
-	kubectl delete pvc data-pg-3
+	kubectl delete pvc data-pg-3 wal-pg-3 --ignore-not-found
 	scale 5
 	wait_until 180 'pg-4 reports that it was removed' has_logged pg-4 'removed'
 	lose_claims pg-4
