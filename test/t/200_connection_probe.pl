@@ -291,6 +291,9 @@ append_to_file(directory($next) . '/pg_hba.conf', "host all all app.test/32 reje
 like(ways($next), qr/^error: .*pg_hba\.conf/m, 'an invalid line in the rules of the leader is found');
 isnt(ask($next, 'SELECT quorum.switchover()'), undef, 'a switchover works when the members could follow each other');
 streams($next);
-like(ask($next, $reason), qr/^could not be restarted: .*pg_hba\.conf/, '... and the former leader still reports the line');
+like(
+	ask($next, $reason),
+	qr/^could not be restarted: .*pg_hba\.conf/,
+	'... and the former leader still reports the line');
 
 done_testing();

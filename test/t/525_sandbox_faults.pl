@@ -99,7 +99,8 @@ like(
 my $client = IO::Socket::INET->new("127.0.0.1:$sandbox->{env}{PGPORT}") // die "connect: $!\n";
 $client->setsockopt(IPPROTO_IP, IP_TTL, 255);
 $client->setsockopt(IPPROTO_TCP, TCP_USER_TIMEOUT, 1000);
-$client->syswrite(pack 'NN', 8, 80877103) && $client->sysread(my $reply, 1) or die "SSLRequest: $!\n";
+$client->syswrite(pack 'NN', 8, 80877103) or die "SSLRequest: $!\n";
+$client->sysread(my $reply, 1) or die "SSLRequest: $!\n";
 is(($sandbox->run(qw(pg_quorum drill --fault=lost-host --wait=50)))[0], 0, '... and is withdrawn');
 $client->syswrite('x');
 vec(my $readable = '', fileno $client, 1) = 1;

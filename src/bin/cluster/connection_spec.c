@@ -253,7 +253,9 @@ spec_choose_tcp_host(ConnSpec *spec, const LocalServer *server)
 	char	   *host = local_login_member_host(server, &is_own);
 	char	   *listen_host = server_tcp_host(server->directory);
 
-	if (host != NULL && is_same_value(connspec_get_option(spec, "sslmode"), "verify-full"))
+	if (host == NULL)
+		return listen_host;
+	if (is_same_value(connspec_get_option(spec, "sslmode"), "verify-full"))
 		return host;
 	if (is_own && strcmp(host, listen_host) != 0)
 		spec->second_host = listen_host;

@@ -281,10 +281,13 @@ repeat_faults(const Sandbox *sandbox)
 
 	(void) signal(SIGTERM, note_termination);
 	progress->ready = true;
-	while (healthy && faults->count == 0 && !drill_is_over(progress))
-		healthy = serve_request(progress, listener, &list);
 	while (healthy && !drill_is_over(progress))
 	{
+		if (faults->count == 0)
+		{
+			healthy = serve_request(progress, listener, &list);
+			continue;
+		}
 		let_command_work(progress);
 		healthy = run_round(progress, faults->list[(list.count + list.skipped) % faults->count],
 							&list);
