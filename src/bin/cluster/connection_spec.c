@@ -508,20 +508,6 @@ connspec_choose_local_host(const ConnSpec *spec, const char *role)
 }
 
 /*
- * Add the local server's Unix socket to the endpoints, for use when the replication role cannot
- * connect.  Returns false unless the spec was built from -D and has such a fallback.
- */
-bool
-connspec_add_fallback_socket_endpoint(const ConnSpec *spec, Endpoints *endpoints)
-{
-	if (spec->source != FROM_DIRECTORY || spec->fallback == NULL)
-		return false;
-	endpoints_add(endpoints, connspec_get_option(spec->fallback, "host"),
-				  connspec_get_option(spec->fallback, "port"));
-	return true;
-}
-
-/*
  * Connect to the server in $PGDATA, on whatever port it uses, unless "directory" is NULL.  If that
  * server is down, do the same as with -D.
  */

@@ -10,8 +10,6 @@
 extern PGconn *delegated_auth_register_and_connect(const CommonOptions *common, char *conninfo,
 												   const char *password, char *server);
 
-extern PGconn *delegated_session_connect(const char *conninfo, const char *options);
-
 extern PGconn *delegated_session_connect_adding_hba_rule(const char *conninfo, const char *options);
 
 extern const char *get_role_startup_option(const char *conninfo);

@@ -287,11 +287,7 @@ force_cutover_from_lost_cluster(UpgradeState *upgrade)
 bool
 stop_new_server_if_both_writable(const UpgradeState *upgrade)
 {
-	char	   *host;
-	char	   *port;
-	PGconn	   *conn = server_address(upgrade->new_server.directory, &host, &port) ?
-		connect_superuser_local(host, port, upgrade->bootstrap_superuser, upgrade->database,
-								upgrade->env.new_version) : NULL;
+	PGconn	   *conn = new_server_connect(upgrade, upgrade->database);
 	Retry		retry = retry_for(CUTOVER_STATE_TIMEOUT_MS, 50);
 	bool		is_member = exists_in_directory(upgrade->new_server.directory, "pg_quorum/members");
 	char	   *writes = is_member ? NULL : pg_strdup("f");

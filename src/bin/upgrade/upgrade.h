@@ -174,6 +174,7 @@ extern bool new_cluster_bootstrap(const UpgradeState *upgrade);
 extern bool new_cluster_wait_if_standby(const UpgradeState *upgrade);
 extern bool new_server_clear_read_only(const UpgradeState *upgrade);
 extern bool new_cluster_analyze(const UpgradeState *upgrade);
+extern PGconn *new_server_connect(const UpgradeState *upgrade, const char *database);
 extern PGconn *new_cluster_connect(const UpgradeState *upgrade, const char *database);
 extern bool exclude_databases_missing_in_copy(UpgradeState *upgrade);
 extern bool new_cluster_subscribe(const UpgradeState *upgrade);
