@@ -83,10 +83,11 @@ ok(!can_log_in($new_port, $_, 'first'), "... but not after the role is $_") for 
 like(
 	at($old_port, 'blueprint', $_),
 	qr/cannot change roles or revoke privileges in this database/,
-	"a template, whose DDL is not replicated, refuses $_")
-  for q{ALTER ROLE leaked PASSWORD 'third'}, 'DROP ROLE leaked', 'REVOKE CONNECT ON DATABASE shop FROM PUBLIC';
+	"a template, whose DDL is not replicated, refuses $_"
+) for q{ALTER ROLE leaked PASSWORD 'third'}, 'DROP ROLE leaked', 'REVOKE CONNECT ON DATABASE shop FROM PUBLIC';
 
-my $rules = q{SELECT string_agg(rule, '; ' ORDER BY place) FROM quorum.hba WHERE state = 'applied' AND rule !~ 'quorum_'};
+my $rules =
+  q{SELECT string_agg(rule, '; ' ORDER BY place) FROM quorum.hba WHERE state = 'applied' AND rule !~ 'quorum_'};
 my $first = q{host shop "o'hara" 192.0.2.0/24 reject};
 succeeds('a rule is put first', qw(pg_quorum hba add --first -D), directory(1), $first);
 wait_until('the copy has that order', sub { at($new_port, 'postgres', $rules) eq "$first; $rule" });
@@ -102,7 +103,8 @@ like(
 # ---- refusals, and the ways out ------------------------------------------------------------------
 
 at($old_port, 'postgres', 'CREATE DATABASE tenant');
-at($old_port, 'tenant', 'CREATE TABLE rows (i int)');
+my $family = 'CREATE TABLE parent (a int); CREATE TABLE child (c int) INHERITS (parent); ALTER TABLE parent ADD b int';
+at($old_port, 'tenant', "CREATE TABLE rows (i int); $family; INSERT INTO child (a, b, c) VALUES (1, 2, 3)");
 is_refused('a new database stops the cutover', qr/databases differ.* lacks: tenant$/ms);
 {
 	local $ENV{PGOPTIONS} = '-c quorum.write_in_standby=on';
@@ -116,6 +118,14 @@ is_refused('... stops the cutover', qr/access rules differ.* has: host shop test
 succeeds('... until it is removed', QuorumMajorUpgrade::program('pg_quorum'), qw(hba remove -D), $copy, $extra);
 is_refused('a copy without a standby gets no clients', qr/no standby of the PostgreSQL $release cluster/);
 QuorumMajorUpgrade::add_standby($release);
+
+is_refused('so do columns that the dump has reordered', qr/public\.child has the columns \{a,c,b\} in one cluster/);
+{
+	local $ENV{PGOPTIONS} = '-c quorum.write_in_standby=on';
+	succeeds(
+		'... until the tables are created as before', 'psql', '-Xq', '-d',
+		"host=$sockets port=$new_port dbname=tenant", '-c', "DROP TABLE parent, child; $family");
+}
 
 at($old_port, 'blueprint', 'CREATE VIEW later AS SELECT 1');
 is_refused('DDL in a template stops the cutover', qr/schema of database "blueprint" differs/);
@@ -167,7 +177,7 @@ like(at($new_port, 'shop', 'TABLE cleared'), qr/has not been populated/, '... or
 is(at($new_port, 'blueprint', 'INSERT INTO prices (cents) VALUES (400); TABLE prices ORDER BY 1'),
 	"1|250\n2|350\n3|400", 'a template has its rows and sequences');
 is(at($new_port, 'blueprint', q{SELECT tgenabled FROM pg_trigger WHERE tgname = 'spare'}), 'A', '... and triggers');
-is(at($new_port, 'tenant', 'TABLE rows'), '7', 'the new database has its rows');
+is(at($new_port, 'tenant', 'SELECT i, b, c FROM rows, child'), '7|2|3', 'the new database has its rows');
 is(at($_, 'postgres', q{SELECT datallowconn FROM pg_database WHERE datname = 'closed'}), 'f', 'a database stays closed')
   for $old_port, $new_port;
 is(in_closed($new_port, 'TABLE kept'), '8', '... and has its rows');
@@ -179,7 +189,11 @@ is(at($old_port, 'postgres', q{SELECT bool_or(subconninfo ~ 'pass') FROM pg_subs
 is_deeply([ glob "$copy/*pgpass* " . directory(5) . '/*pgpass*' ], [], '... and no file has one');
 is(at($old_port, 'postgres', q{SELECT rolpassword IS NULL FROM pg_authid WHERE rolname = 'quorum_upgrade'}),
 	't', 'the password for the previous direction is void');
-succeeds('a rule is removed after the cutover', QuorumMajorUpgrade::program('pg_quorum'), qw(hba remove -D), $copy, $rule);
+succeeds(
+	'a rule is removed after the cutover',
+	QuorumMajorUpgrade::program('pg_quorum'),
+	qw(hba remove -D),
+	$copy, $rule);
 wait_until('the old cluster has removed it', sub { at($old_port, 'postgres', $rules) eq '' });
 
 # ---- the way back --------------------------------------------------------------------------------

@@ -79,6 +79,26 @@ transfer_rows(PGconn *from, PGconn *to, const char *name)
 	return done && sql_exec(from, "CLOSE batches");
 }
 
+/*
+ * Return false after logging an error unless the relation has the same columns in the same order in
+ * both clusters.  A dump can change that order in an inheritance child, and no later dump shows it.
+ */
+static bool
+check_same_columns(PGconn *from, PGconn *to, const char *name)
+{
+	static const char sql[] =
+		"SELECT ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = $1::regclass AND attnum > 0"
+		" AND NOT attisdropped ORDER BY attnum)";
+	const char *source = query_value(from, sql, 1, &name, STATEMENT_TIMEOUT_MS);
+	const char *target = query_value(to, sql, 1, &name, STATEMENT_TIMEOUT_MS);
+
+	return source != NULL && target != NULL &&
+		(strcmp(source, target) == 0 ||
+		 refuse("database \"%s\": %s has the columns %s in one cluster, but %s in the other",
+				"In the cluster that is read-only, drop the table and its parents, and repeat "
+				"their original CREATE and ALTER commands.", PQdb(to), name, source, target));
+}
+
 /* Replace the rows of a relation in "to".  REFRESH and REINDEX run as the relation's owner. */
 static bool
 copy_relation(PGconn *from, PGconn *to, const char *name, bool is_matview, bool is_populated)
@@ -107,8 +127,9 @@ copy_differing_relations(PGconn *from, PGconn *to, const char *names)
 	bool		done = rows != NULL;
 
 	for (int i = 0; done && i < PQntuples(rows); i++)
-		done = copy_relation(from, to, PQgetvalue(rows, i, 0), is_true(PQgetvalue(rows, i, 1)),
-							 is_true(PQgetvalue(rows, i, 2)));
+		done = check_same_columns(from, to, PQgetvalue(rows, i, 0)) &&
+			copy_relation(from, to, PQgetvalue(rows, i, 0), is_true(PQgetvalue(rows, i, 1)),
+						  is_true(PQgetvalue(rows, i, 2)));
 	PQclear(rows);
 	return done;
 }
