@@ -12,12 +12,16 @@ WITNESS_SRC = $(sort $(wildcard src/witness/*.c))
 WITNESS_OBJS = $(CORE_SRC:.c=.o) $(HTTP_SRC:.c=.o) $(patsubst src/%.c,build/frontend/%.o,$(NET_SRC) $(WITNESS_SRC)) \
 	src/shared/processes.o $(addprefix build/bin/base/,options.o os_user.o token.o file_io.o normalize_text_encoding.o)
 
+# GNU libiconv may be installed beside PostgreSQL, as by conda.  Its header then hides that of glibc.
+ICONV_LIBS = $(shell $(CC) $(filter-out $(DEPENDENCIES),$(CPPFLAGS)) -include iconv.h -E -dM - </dev/null | \
+	grep -q _LIBICONV_VERSION && echo -liconv)
+
 all: build/bin/pg_quorum build/bin/pg_quorum_witness
 # libpq_pgport is not used: from PostgreSQL 17 on it contains only libpq.
 build/bin/pg_quorum: $(COMMAND_OBJS)
-	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgfeutils -lpgcommon -lpgport $(libpq) $(OPENSSL_LIBS) -lm -o $@
+	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgfeutils -lpgcommon -lpgport $(libpq) $(OPENSSL_LIBS) $(ICONV_LIBS) -lm -o $@
 build/bin/pg_quorum_witness: $(WITNESS_OBJS)
-	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgcommon -lpgport $(OPENSSL_LIBS) -lm -pthread -o $@
+	$(CC) $(CFLAGS) $^ $(LDFLAGS) $(LDFLAGS_EX) -L$(pkglibdir) -lpgcommon -lpgport $(OPENSSL_LIBS) $(ICONV_LIBS) -lm -pthread -o $@
 build/frontend/%.o: src/%.c build/flags
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) -DFRONTEND $(CPPFLAGS) -idirafter $(includedir) -c -o $@ $<
