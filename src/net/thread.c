@@ -8,14 +8,12 @@
 #include <pthread.h>
 #include <signal.h>
 
-#define THREAD_STACK_SIZE	((size_t) 512 * 1024)
-
 /*
  * Run "function" in a detached thread with all signals blocked.  It must call no PostgreSQL
  * function.  Returns false, with errno set, if no thread can be started.
  */
 bool
-pgq_start_thread(void *(*function) (void *), void *arg)
+pgq_start_thread(void *(*function) (void *), void *arg, size_t stack_size)
 {
 	pthread_attr_t attributes;
 	pthread_t	thread;
@@ -26,7 +24,7 @@ pgq_start_thread(void *(*function) (void *), void *arg)
 	if (error == 0)
 	{
 		(void) pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);
-		(void) pthread_attr_setstacksize(&attributes, THREAD_STACK_SIZE);
+		(void) pthread_attr_setstacksize(&attributes, stack_size);
 		sigfillset(&all);
 		(void) pthread_sigmask(SIG_SETMASK, &all, &saved);
 		error = pthread_create(&thread, &attributes, function, arg);

@@ -5,6 +5,9 @@
 #ifndef PGQ_THREAD_H
 #define PGQ_THREAD_H
 
-extern bool pgq_start_thread(void *(*function) (void *), void *arg);
+/* Enough for file operations.  glibc keeps the stack mapped when the thread has ended. */
+#define PGQ_THREAD_STACK_SIZE	((size_t) 256 * 1024)
+
+extern bool pgq_start_thread(void *(*function) (void *), void *arg, size_t stack_size);
 
 #endif							/* PGQ_THREAD_H */

@@ -14,6 +14,8 @@
 
 #include "thread.h"
 
+#define RESOLVER_STACK_SIZE	((size_t) 512 * 1024)
+
 enum
 {
 	LOOKUP_ASKED,
@@ -58,7 +60,7 @@ pgq_lookup_start(const char *host)
 		return NULL;
 	lookup->state = LOOKUP_ASKED;
 	strlcpy(lookup->host, host, sizeof(lookup->host));
-	if (pgq_start_thread(ask, lookup))
+	if (pgq_start_thread(ask, lookup, RESOLVER_STACK_SIZE))
 		return lookup;
 	free(lookup);
 	return NULL;

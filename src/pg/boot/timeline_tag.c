@@ -52,7 +52,7 @@ write_tag(const char *message)
 		snprintf(text, sizeof(text), PGQ_TIMELINE_TAG_PREFIX "%016llx)\n", tag) != LENGTH ||
 		pwrite(fd, text, LENGTH, offset) != LENGTH)
 		ereport(LOG, (errmsg("quorum: could not add a tag to file \"%s\"", path)));
-	if (fd >= 0 && !pgq_start_thread(sync_and_close, NULL))
+	if (fd >= 0 && !pgq_start_thread(sync_and_close, NULL, PGQ_THREAD_STACK_SIZE))
 		(void) sync_and_close(NULL);
 }
 
