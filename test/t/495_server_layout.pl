@@ -9,9 +9,9 @@ use FindBin;
 
 my $source = "$FindBin::RealBin/../../src";
 my @objects;
-find(sub { push @objects, $File::Find::name if /^(.*)\.o$/ && -e "$1.c" && $1 ne 'server_layout' },
-	grep { -d } map { "$source/$_" } qw(core net problems http shared pg features))
-  if -e "$source/pg/pg_quorum.o";
+find(
+	sub { push @objects, $File::Find::name if /^(.*)\.o$/ && -e "$1.c" && $1 ne 'server_layout' },
+	grep { -d } map { "$source/$_" } qw(core net problems http shared pg features)) if -e "$source/pg/pg_quorum.o";
 plan skip_all => 'the object files of the library are not here' if !@objects;
 
 my $node = PostgreSQL::Test::Cluster->new('layout');
