@@ -164,7 +164,8 @@ sub measure
 }
 
 my ($first, @others) = $cluster->nodes;
-create_member($first, 'init', '--initdb', '--allow=10.99.0.0/16', '--set=shared_buffers=16MB', "--token-file=$token");
+my @sizes = map { "--set=$_" } qw(shared_buffers=16MB max_wal_senders=30 max_replication_slots=30);
+create_member($first, 'init', '--initdb', '--allow=10.99.0.0/16', @sizes, "--token-file=$token");
 create_member($_, 'join', "\@$token") for @others;
 
 sub median_ms
