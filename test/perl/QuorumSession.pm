@@ -76,7 +76,7 @@ sub _answered
 	# What a server that stops says to everybody may come together with the answer, before it or behind it.
 	$text =~ s/^WARNING:  57P01: .*\n(?:LOCATION: .*\n)?//mg;
 	my $rest = $text =~ s/^FATAL:  57P01: .*\n(?:LOCATION: .*\n)?//mgr;
-	$text = $rest if $rest ne '' && $rest !~ /connection/;
+	$text = $rest if $rest !~ /connection/;    # psql reports a lost connection if the statement itself was ended
 	if ($text =~ /(ERROR|FATAL|PANIC|error|connection to server was lost)\b/)
 	{
 		$self->{error} = $text;
