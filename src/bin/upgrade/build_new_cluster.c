@@ -163,8 +163,8 @@ load_new_server_address(UpgradeState *upgrade)
 }
 
 /*
- * Take the upgrade lock and fill in *upgrade: the local member, the work directory, the new
- * server's address, and the list of databases.  upgrade->env.leader must be connected.
+ * Take the upgrade lock and fill in *upgrade: the local member, the new server's address, and the
+ * list of databases.  upgrade->env.leader must be connected.
  *
  * Returns false after logging an error if the lock is taken, the local server is not a running
  * member, or the user is not a superuser.
@@ -173,7 +173,6 @@ bool
 upgrade_lock_and_init_state(UpgradeState *upgrade)
 {
 	CommonOptions lookup = upgrade->common;
-	char	   *superuser_setting;
 
 	if (!upgrade_acquire_lock(upgrade))
 		return false;
@@ -182,15 +181,13 @@ upgrade_lock_and_init_state(UpgradeState *upgrade)
 	if (!find_local_member(upgrade))
 		return false;
 	server_locate_config(&upgrade->env.old_server, upgrade->local_member->endpoint->conn);
-	superuser_setting = sql_get_value_or_exit(upgrade->env.leader, "SELECT pg_catalog.current_setting('is_superuser')");
-	if (strcmp(superuser_setting, "on") != 0)
+	if (!is_superuser(upgrade->env.leader))
 		return refuse("role \"%s\" is not a superuser",
 					  "Connect as a superuser with -U.",
 					  PQuser(upgrade->env.leader));
 	upgrade->bootstrap_superuser = sql_get_value_or_exit(upgrade->env.leader, "SELECT rolname FROM pg_catalog.pg_roles"
 														 " WHERE oid = 10");
 	upgrade->database = PQdb(upgrade->env.leader);
-	upgrade->work_dir = psprintf("%s.work", upgrade->new_server.directory);
 	upgrade->clone.server.directory = path_join(upgrade->work_dir, "copy");
 	upgrade->clone.name = UPGRADE_NAME;
 	upgrade->clone.host = upgrade->local_member->host;
@@ -219,7 +216,7 @@ bool
 upgrade_copy_is_started(const UpgradeState *upgrade)
 {
 	return exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE) ||
-		exists_in_directory(psprintf("%s.work", upgrade->new_server.directory), UPGRADE_MARKER_FILE);
+		exists_in_directory(upgrade->work_dir, UPGRADE_MARKER_FILE);
 }
 
 /* ---- building the new cluster ---- */
@@ -383,16 +380,15 @@ catch_up_and_sync_globals(const UpgradeState *upgrade)
 int
 upgrade_copy_convert_and_subscribe(UpgradeState *upgrade)
 {
-	bool		done = true;
+	bool		done;
 
 	upgrade->new_server.bindir = upgrade->env.new_bindir;
-	if (!exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE))
-		done = create_upgraded_copy(upgrade);
-	if (done)
-		remove_old_version_files(upgrade);
-	if (done)
-		load_start_lsn(upgrade, upgrade->new_server.directory);
-	done = done && new_cluster_start_and_bootstrap_demoted(upgrade) &&
+	if (!exists_in_directory(upgrade->new_server.directory, UPGRADE_MARKER_FILE) &&
+		!create_upgraded_copy(upgrade))
+		return report_result(upgrade, false);
+	remove_old_version_files(upgrade);
+	load_start_lsn(upgrade, upgrade->new_server.directory);
+	done = new_cluster_start_and_bootstrap_demoted(upgrade) &&
 		exclude_databases_missing_in_copy(upgrade);
 	/*
 	 * If a cutover has already begun, the setup is complete.  This run only had to start the new

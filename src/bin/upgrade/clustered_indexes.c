@@ -25,16 +25,5 @@ static const char cluster_on_commands_sql[] =
 bool
 sync_clustered_indexes(PGconn *from, PGconn *to)
 {
-	PGresult   *row = sql_get_rows(from, clustered_indexes_sql);
-	const char *values[2];
-	bool		done = row != NULL;
-
-	if (done)
-	{
-		values[0] = PQgetvalue(row, 0, 0);
-		values[1] = PQgetvalue(row, 0, 1);
-		done = sql_exec_statements_from_query(to, cluster_on_commands_sql, 2, values, to);
-	}
-	PQclear(row);
-	return done;
+	return sync_by_generated_commands(from, to, clustered_indexes_sql, cluster_on_commands_sql);
 }

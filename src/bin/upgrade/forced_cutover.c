@@ -69,7 +69,6 @@ static bool
 confirm_forced_cutover(const UpgradeState *upgrade, const Endpoints *servers)
 {
 	const char *leader = upgrade->survey->leader->name;
-	char	   *response;
 
 	printf("Clients will write to PostgreSQL %d again, whose leader is \"%s\". Commits that only "
 		   "the lost servers have\nwill be lost. These servers must never start again, or two "
@@ -82,8 +81,7 @@ confirm_forced_cutover(const UpgradeState *upgrade, const Endpoints *servers)
 	for (int i = 0; i < servers->count; i++)
 		printf("%s%s", i == 0 ? "These servers do not respond: " : ", ", endpoint_name(&servers->list[i]));
 	printf(servers->count > 0 ? ".\nMembers that joined the lost cluster after the cutover are not listed.\n" : "");
-	response = ask_text("To continue, type the name of the leader: ", true);
-	return (response != NULL && strcmp(response, leader) == 0) ||
+	return is_same_value(ask_text("To continue, type the name of the leader: ", true), leader) ||
 		refuse("not confirmed, nothing was changed", NULL);
 }
 

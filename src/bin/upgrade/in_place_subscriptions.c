@@ -89,21 +89,19 @@ bool
 user_subscriptions_save(const UpgradeState *upgrade, const char *directory)
 {
 	PQExpBuffer text = createPQExpBuffer();
-	bool		saved = true;
 
-	for (int i = 0; saved && i < upgrade->database_count; i++)
+	foreach_replicated_database(database, upgrade)
 	{
-		PGconn	   *conn = upgrade->databases[i].disallows_connections ? NULL :
-			old_cluster_connect(upgrade, upgrade->databases[i].name);
+		PGconn	   *conn = old_cluster_connect(upgrade, database->name);
+		bool		saved = conn != NULL && append_subscription_states(conn, text);
 
-		saved = upgrade->databases[i].disallows_connections ||
-			(conn != NULL && append_subscription_states(conn, text));
 		PQfinish(conn);
+		if (!saved)
+			return false;
 	}
-	if (saved && text->len > 0)
+	if (text->len > 0)
 		file_write_durably_or_exit(path_join(directory, SAVED_SUBSCRIPTIONS_FILE), text->data);
-	destroyPQExpBuffer(text);
-	return saved;
+	return true;
 }
 
 /*

@@ -14,6 +14,7 @@
 #include "bin/cluster/leader_connection.h"
 #include "bin/base/file_io.h"
 #include "bin/host/member_config_files.h"
+#include "common/string.h"
 #include "shared/directory_scan.h"
 
 /* ---- column options ---- */
@@ -141,9 +142,8 @@ upgrade_find_new_bindir(UpgradeEnv *env, const char *given)
 {
 	for (size_t i = 0; given == NULL && i < lengthof(bindir_patterns); i++)
 	{
-		char	   *candidate = pg_malloc(MAXPGPATH);
+		char	   *candidate = psprintf(bindir_patterns[i], env->new_version);
 
-		snprintf(candidate, MAXPGPATH, bindir_patterns[i], env->new_version);
 		if (major_version_in_bindir(candidate) == env->new_version)
 		{
 			env->new_bindir = candidate;
@@ -351,22 +351,23 @@ configure_slot_capacity(const UpgradeEnv *env, const char *directory, const PGre
 
 /*
  * Run the target version's initdb in "directory", with the bootstrap superuser, checksum setting
- * and WAL segment size that pg_upgrade requires.  "row" is the result of initdb_params_sql on the
- * old cluster.  Returns false if initdb fails.
+ * and WAL segment size that pg_upgrade requires.  Returns the name of that superuser, or NULL on
+ * failure.
  */
-bool
-new_version_initdb(const UpgradeEnv *env, const char *directory, const PGresult *row)
+const char *
+new_version_initdb(const UpgradeEnv *env, const char *directory)
 {
-	bool		checksums = strcmp(result_field(row, 0, "checksums"), "on") == 0;
+	PGresult   *row = sql_get_rows(env->leader, initdb_params_sql);
+	bool		checksums = is_same_value(result_field(row, 0, "checksums"), "on");
 	const char *arguments[] = {psprintf("%s/initdb", env->new_bindir), "-D", directory, "-U",
 		result_field(row, 0, "owner"), "--auth=trust", "--no-sync",
-		psprintf("--wal-segsize=%s", result_field(row, 0, "segment")),
+		"--wal-segsize", result_field(row, 0, "segment"),
 	checksums ? "--data-checksums" : env->new_version >= 18 ? "--no-data-checksums" : NULL, NULL};
 
-	if (!run_program(arguments, NULL, NULL))
-		return false;
+	if (row == NULL || !run_program(arguments, NULL, NULL))
+		return NULL;
 	configure_slot_capacity(env, directory, row);
-	return true;
+	return result_field(row, 0, "owner");
 }
 
 /* Append text, replacing each run of whitespace with a single space. */
@@ -405,9 +406,8 @@ append_pg_upgrade_reports(PQExpBuffer text, const char *directory, int depth)
 	foreach_readable_dir_entry(entry, directory)
 	{
 		char	   *path = psprintf("%s/%s", directory, entry->d_name);
-		size_t		length = strlen(entry->d_name);
 
-		if (entry->d_name[0] != '.' && length > 4 && strcmp(entry->d_name + length - 4, ".txt") == 0)
+		if (entry->d_name[0] != '.' && pg_str_endswith(path, ".txt"))
 		{
 			char	   *report = file_read_if_possible(path);
 
@@ -418,7 +418,7 @@ append_pg_upgrade_reports(PQExpBuffer text, const char *directory, int depth)
 			}
 			free(report);
 		}
-		else if (length > 4 && strcmp(entry->d_name + length - 4, ".log") == 0)
+		else if (pg_str_endswith(path, ".log"))
 			append_first_log_error(text, file_read_if_possible(path));
 		else if (entry->d_name[0] != '.' && depth > 0)
 			append_pg_upgrade_reports(text, path, depth - 1);
@@ -478,7 +478,7 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
 	char	   *empty = psprintf("%s/new", directory);
 	const char *session_options = no_triggers_session_options(PQserverVersion(env->leader) / 10000);
 	char	   *old_bindir = parent_directory(program("postgres"));
-	PGresult   *row;
+	const char *owner;
 	char	   *error;
 
 	if (!server_address(env->old_server.directory, &host, &port))
@@ -487,8 +487,8 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
 			 env->old_server.directory);
 		return;
 	}
-	row = query_checked(env->leader, initdb_params_sql, 0, NULL, env->timeout_ms);
-	if (row == NULL || !new_version_initdb(env, empty, row))
+	owner = new_version_initdb(env, empty);
+	if (owner == NULL)
 		WARN(&env->report, "pg_upgrade --check was not run: could not create a temporary cluster "
 						   "of the new release");
 	else
@@ -497,7 +497,7 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
 			"--old-bindir", old_bindir, "--new-bindir", env->new_bindir,
 			"--old-datadir", env->old_server.directory, "--new-datadir", empty,
 			"--old-port", port, "--new-port", psprintf("%d", atoi(port) == 50432 ? 50433 : 50432),
-		"--username", result_field(row, 0, "owner"), "--socketdir", directory, NULL};
+		"--username", owner, "--socketdir", directory, NULL};
 
 		check_column_options(env, empty);
 		error = pg_upgrade_run_collect_errors(arguments, empty, session_options);
@@ -513,9 +513,8 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
 		else
 			FAIL(&env->report, "pg_upgrade %d reports a problem: %s", env->new_version, error);
 		if (upgrade_check_preload_libraries(env, empty) && settings_accepted)
-			upgrade_check_server_starts(env, empty, directory, result_field(row, 0, "owner"));
+			upgrade_check_server_starts(env, empty, directory, owner);
 	}
-	PQclear(row);
 }
 
 /*

@@ -62,26 +62,9 @@ reindex_icu_indexes(PGconn *conn)
 }
 
 /*
- * If the ICU versions differ, rebuild the ICU indexes in every database of the new server.  The
- * datallowconn filter misses no user database: ALLOW_CONNECTIONS false is restored only at the end
- * of the setup.
- */
-static bool
-reindex_all_databases_if_needed(const UpgradeState *upgrade, PGconn *conn)
-{
-	bool		differ;
-
-	if (!collations_compare_icu_versions(upgrade->env.leader, conn, &differ))
-		return false;
-	if (!differ)
-		return true;
-	return for_each_listed_database(upgrade, conn, CONNECTABLE_DATABASES_SQL, new_cluster_connect,
-									reindex_icu_indexes);
-}
-
-/*
  * Rebuild the ICU indexes of the new server if its ICU version differs from the old cluster's.
- * Must be called before logical replication starts.
+ * Must be called before logical replication starts.  All user databases accept connections then:
+ * ALLOW_CONNECTIONS false is restored only at the end of the setup.
  *
  * Success is recorded in the marker file, so later runs skip this step.  Returns false on failure.
  */
@@ -91,12 +74,14 @@ collations_reindex_if_icu_changed(const UpgradeState *upgrade)
 	char	   *marker_path = path_join(upgrade->new_server.directory, UPGRADE_MARKER_FILE);
 	char	   *text = file_read_text_if_exists(marker_path);
 	PGconn	   *conn;
+	bool		differ;
 	bool		done;
 
 	if (text == NULL || strchr(text, '\n') != strrchr(text, '\n'))
 		return text != NULL;
 	conn = new_cluster_connect(upgrade, upgrade->database);
-	done = conn != NULL && reindex_all_databases_if_needed(upgrade, conn);
+	done = conn != NULL && collations_compare_icu_versions(upgrade->env.leader, conn, &differ) &&
+		(!differ || for_each_new_database(upgrade, reindex_icu_indexes));
 	PQfinish(conn);
 	if (done)
 		file_write_durably_or_exit(marker_path, psprintf("%s\nsorted\n", upgrade->start_lsn));

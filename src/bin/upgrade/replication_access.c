@@ -80,8 +80,7 @@ append_member_hosts_and_ports(PQExpBuffer hosts, PQExpBuffer ports, const Survey
 	{
 		const Member *member = &survey->members[i];
 
-		if (member->pg_port == NULL || strcmp(member->kind, "witness") == 0 ||
-			member_is_delayed(member))
+		if (member->pg_port == NULL || member_is_witness(member) || member_is_delayed(member))
 			continue;
 		appendPQExpBuffer(hosts, "%s%s", hosts->len > 0 ? "," : "", member->host);
 		appendPQExpBuffer(ports, "%s%s", ports->len > 0 ? "," : "", member->pg_port);
@@ -416,13 +415,10 @@ add_hba_rules_for_role(const UpgradeState *upgrade, const char *address)
 	printf("adding cluster-wide pg_hba.conf rules for role \"" UPGRADE_NAME "\"\n");
 	while (rules != NULL)
 	{
-		const char *values[] = {strsep(&rules, "\n")};
-		PGresult   *result = query_checked(upgrade->env.leader, "SELECT quorum.hba_add($1)", 1, values,
-										   STATEMENT_TIMEOUT_MS);
+		const char *rule = strsep(&rules, "\n");
 
-		if (result == NULL)
+		if (!query_command(upgrade->env.leader, "SELECT quorum.hba_add($1)", 1, &rule, STATEMENT_TIMEOUT_MS))
 			return false;
-		PQclear(result);
 	}
 	return true;
 }
@@ -481,10 +477,9 @@ upgrade_role_create_and_ensure_access(UpgradeState *upgrade)
 	if (!create_or_update_role(upgrade) || !record_copy_location(upgrade) ||
 		!ensure_role_can_connect(upgrade, upgrade->local_member, NULL))
 		return false;
-	for (int i = 0; i < upgrade->database_count; i++)
+	foreach_replicated_database(database, upgrade)
 	{
-		if (!upgrade->databases[i].disallows_connections &&
-			!ensure_role_can_connect(upgrade, upgrade->survey->leader, upgrade->databases[i].name))
+		if (!ensure_role_can_connect(upgrade, upgrade->survey->leader, database->name))
 			return false;
 	}
 	return true;

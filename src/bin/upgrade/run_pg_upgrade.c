@@ -96,7 +96,7 @@ pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old)
 bool
 pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const char *directory)
 {
-	char	   *old_bindir = pg_strdup(program("postgres"));
+	char	   *old_bindir = parent_directory(program("postgres"));
 	int			jobs = Min((int) sysconf(_SC_NPROCESSORS_ONLN), upgrade->database_count + 1);
 	const char *arguments[] = {psprintf("%s/pg_upgrade", upgrade->env.new_bindir), "--link",
 		"--old-bindir", old_bindir, "--new-bindir", upgrade->env.new_bindir,
@@ -109,7 +109,6 @@ pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const cha
 	int			lock = open_work_dir_for_lock(upgrade);
 	char	   *error;
 
-	*strrchr(old_bindir, '/') = '\0';
 	printf("%s with pg_upgrade %d\n", upgrade->env.in_place ? "upgrading the server" : "upgrading the copy",
 		   upgrade->env.new_version);
 	if (chdir(upgrade->work_dir) != 0 || flock(lock, LOCK_SH | LOCK_NB) != 0)
@@ -141,18 +140,15 @@ pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const cha
 static bool
 advance_lsn_and_xid_epoch(const UpgradeState *upgrade, const char *directory)
 {
-	unsigned int high;
-	unsigned int low;
+	uint64		start = pgq_parse_lsn(upgrade->start_lsn);
+	const char *segment = psprintf("00000001%08X00000001", (uint32) (start >> 32) + WAL_SKIP_XLOGIDS);
 	const char *epoch = sql_get_value(upgrade->env.leader,
 									  "SELECT pg_catalog.div(pg_catalog.pg_snapshot_xmax("
 									  "pg_catalog.pg_current_snapshot())::text::numeric, 4294967296) + 1");
-	const char *arguments[] = {psprintf("%s/pg_resetwal", upgrade->env.new_bindir), "-l", NULL, "-e", epoch,
+	const char *arguments[] = {psprintf("%s/pg_resetwal", upgrade->env.new_bindir), "-l", segment, "-e", epoch,
 	directory, NULL};
 
-	if (epoch == NULL || sscanf(upgrade->start_lsn, "%X/%X", &high, &low) != 2)
-		return false;
-	arguments[2] = psprintf("00000001%08X00000001", high + WAL_SKIP_XLOGIDS);
-	return run_program(arguments, NULL, NULL);
+	return epoch != NULL && start != 0 && run_program(arguments, NULL, NULL);
 }
 
 /* ---- configuration of the new server ---- */
@@ -408,18 +404,12 @@ bool
 create_new_datadir_with_pg_upgrade(UpgradeState *upgrade)
 {
 	char	   *directory = path_join(upgrade->work_dir, "new");
-	PGresult   *row = sql_get_rows(upgrade->env.leader, initdb_params_sql);
-	bool		made;
 
-	if (row == NULL)
-		return false;
 	pg_upgrade_undo_unfinished(upgrade, upgrade->clone.server.directory);
-	made = new_version_initdb(&upgrade->env, directory, row) &&
-		pg_upgrade_run_link_mode(upgrade, upgrade->clone.server.directory, directory) &&
-		advance_lsn_and_xid_epoch(upgrade, directory) &&
-		new_server_write_config(upgrade, directory);
-	PQclear(row);
-	if (!made)
+	if (new_version_initdb(&upgrade->env, directory) == NULL ||
+		!pg_upgrade_run_link_mode(upgrade, upgrade->clone.server.directory, directory) ||
+		!advance_lsn_and_xid_epoch(upgrade, directory) ||
+		!new_server_write_config(upgrade, directory))
 		return false;
 	file_write_durably_or_exit(path_join(directory, UPGRADE_MARKER_FILE),
 							   psprintf("%s\n", upgrade->start_lsn));

@@ -14,6 +14,7 @@
 #include "schema_diff.h"
 
 #define SYNC_PASSES_MAX			12	/* a grant may depend on another one, so we iterate */
+#define STATE_COLUMNS_MAX		3
 
 /*
  * Query that describes the global objects of a cluster.  Each row is one "fact", such as "role r
@@ -135,25 +136,34 @@ static const char rename_commands_template[] =
 #define RENAME_ROLE			"'ALTER ROLE %1$I RENAME TO %2$I', 'ALTER ROLE %2$I SET " FORMER_ROLE_NAME_GUC " = %1$L'"
 #define RENAME_TABLESPACE	"'ALTER TABLESPACE %I RENAME TO %I'"
 
+/*
+ * Run state_sql in "from", which must return one row of at most STATE_COLUMNS_MAX columns.  Pass
+ * them as parameters to commands_sql in "to", and execute the commands that it returns there.
+ * Returns false after logging an error on failure.
+ */
+bool
+sync_by_generated_commands(PGconn *from, PGconn *to, const char *state_sql,
+						   const char *commands_sql)
+{
+	PGresult   *row = sql_get_rows(from, state_sql);
+	const char *values[STATE_COLUMNS_MAX];
+	bool		done = row != NULL;
+
+	for (int i = 0; i < PQnfields(row); i++)
+		values[i] = PQgetvalue(row, 0, i);
+	done = done && sql_exec_statements_from_query(to, commands_sql, PQnfields(row), values, to);
+	PQclear(row);
+	return done;
+}
+
 /* Rename the roles or tablespaces in "to" that have another name in "from". */
 static bool
 sync_renamed_objects(PGconn *from, PGconn *to, const char *statements, const char *catalog,
 					 const char *column)
 {
-	PGresult   *rows = sql_get_rows(from, psprintf("SELECT array_agg(oid), array_agg(%s) FROM %s", column,
-												   catalog));
-	const char *values[2];
-	bool		done;
-
-	if (rows == NULL)
-		return false;
-	values[0] = PQgetvalue(rows, 0, 0);
-	values[1] = PQgetvalue(rows, 0, 1);
-	done = sql_exec_statements_from_query(to, psprintf(rename_commands_template, statements,
-													   catalog, column),
-										  2, values, to);
-	PQclear(rows);
-	return done;
+	return sync_by_generated_commands(from, to, psprintf("SELECT array_agg(oid), array_agg(%s) FROM %s", column, catalog),
+									  psprintf(rename_commands_template, statements, catalog,
+											   column));
 }
 
 /* ---- applying the differences ---- */

@@ -64,15 +64,13 @@ copy_large_object_metadata(PGconn *from, PGconn *to, const char *id)
 static bool
 copy_large_object(PGconn *from, PGconn *to, const char *id)
 {
-	PGresult   *row = query_checked(from, "SELECT pg_catalog.lo_get($1::oid) AS data", 1, &id, STATEMENT_TIMEOUT_MS);
-	const char *values[2] = {id, row != NULL ? result_field(row, 0, "data") : NULL};
-	PGresult   *made = values[1] == NULL ? NULL :
-		query_checked(to, "SELECT pg_catalog.lo_from_bytea($1::oid, $2::bytea)", 2, values, STATEMENT_TIMEOUT_MS);
-	bool		done = made != NULL && copy_large_object_metadata(from, to, id);
+	char	   *data = query_value(from, "SELECT pg_catalog.lo_get($1::oid)", 1, &id, STATEMENT_TIMEOUT_MS);
+	const char *values[] = {id, data};
+	bool		created = data != NULL &&
+		query_command(to, "SELECT pg_catalog.lo_from_bytea($1::oid, $2::bytea)", 2, values, STATEMENT_TIMEOUT_MS);
 
-	PQclear(row);
-	PQclear(made);
-	return done;
+	free(data);
+	return created && copy_large_object_metadata(from, to, id);
 }
 
 static bool

@@ -102,16 +102,7 @@ static const char sync_state_commands_sql[] =
 bool
 sync_trigger_states(PGconn *from, PGconn *to)
 {
-	PGresult   *row = sql_get_rows(from, ordinary_states_sql);
-	const char *values[3];
-	bool		done = row != NULL;
-
-	for (int i = 0; done && i < (int) lengthof(values); i++)
-		values[i] = PQgetvalue(row, 0, i);
-	done = done &&
-		sql_exec_statements_from_query(to, sync_state_commands_sql, lengthof(values), values, to);
-	PQclear(row);
-	return done;
+	return sync_by_generated_commands(from, to, ordinary_states_sql, sync_state_commands_sql);
 }
 
 /*

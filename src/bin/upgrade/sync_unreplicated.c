@@ -219,10 +219,10 @@ sync_database(const Cutover *cutover, const char *database, bool is_paused)
 static bool
 is_replicated_database(const UpgradeState *upgrade, const char *name)
 {
-	for (int i = 0; i < upgrade->database_count; i++)
+	foreach_replicated_database(database, upgrade)
 	{
-		if (strcmp(upgrade->databases[i].name, name) == 0)
-			return !upgrade->databases[i].disallows_connections;
+		if (strcmp(database->name, name) == 0)
+			return true;
 	}
 	return false;
 }

@@ -79,6 +79,12 @@ typedef struct UpgradeState
 	const char *unit;			/* old server's systemd unit (--in-place), or NULL */
 } UpgradeState;
 
+/* Declare "database", and set it to each Database that is replicated. */
+#define foreach_replicated_database(database, upgrade) \
+	for (const Database *database = (upgrade)->databases; \
+		 database < (upgrade)->databases + (upgrade)->database_count; database++) \
+		if (!database->disallows_connections)
+
 /* hardened_session.c */
 extern PGconn *connect_superuser_by_conninfo(const char *conninfo, const char *database,
 											 int version);
@@ -132,6 +138,10 @@ extern bool triggers_enable_suspended(PGconn *conn);
 /* clustered_indexes.c */
 extern bool sync_clustered_indexes(PGconn *from, PGconn *to);
 
+/* sync_global_objects.c */
+extern bool sync_by_generated_commands(PGconn *from, PGconn *to, const char *state_sql,
+									   const char *commands_sql);
+
 /* sync_large_objects.c */
 extern bool sync_large_objects(PGconn *from, PGconn *to);
 
@@ -166,8 +176,6 @@ extern void copy_auth_include_files(const char *from, const char *to);
 
 extern bool new_server_write_config(const UpgradeState *upgrade, const char *directory);
 
-/* precheck_trial_start.c */
-
 /* bootstrap_and_subscribe.c */
 extern bool new_cluster_start_and_bootstrap_demoted(UpgradeState *upgrade);
 extern bool new_cluster_bootstrap(const UpgradeState *upgrade);
@@ -181,10 +189,7 @@ extern bool new_cluster_subscribe(const UpgradeState *upgrade);
 extern bool new_cluster_catch_up_briefly(const UpgradeState *upgrade);
 extern bool new_cluster_complete_setup(const UpgradeState *upgrade);
 extern bool new_cluster_wait_for_catchup(const UpgradeState *upgrade);
-/* Query for the databases that accept connections; -2 marks one that is being dropped. */
-#define CONNECTABLE_DATABASES_SQL \
-	"SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2"
-
+extern bool for_each_new_database(const UpgradeState *upgrade, bool (*step) (PGconn *conn));
 extern bool for_each_listed_database(const UpgradeState *upgrade, PGconn *conn, const char *sql,
 									 PGconn *(*open_session) (const UpgradeState *upgrade,
 															  const char *name),
