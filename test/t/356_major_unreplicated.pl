@@ -152,15 +152,28 @@ at($old_port, 'blueprint', 'UPDATE prices SET cents = 250; INSERT INTO prices (c
 at($old_port, 'tenant', 'INSERT INTO rows VALUES (7)');
 in_closed($old_port, 'INSERT INTO kept VALUES (8)');
 
-# The schema of "tenant" is the last to be compared.  Change rows then, after they have been copied once.
-my ($programs) = grep { /^--new-bindir/ } @upgrade;
+# Return an option that runs shell commands between the two copies: the schema of "tenant" is the last to be compared.
+sub after_first_copy
+{
+	my ($commands) = @_;
+	my ($programs) = grep { /^--new-bindir/ } @upgrade;
+	return QuorumMajorUpgrade::replaced($release, $programs, 'pg_dump',
+		qq{case "\$*" in *tenant*) $commands\nesac\nexec "\$BIN/pg_dump" "\$@"});
+}
+
 my $psql = "env -u PGOPTIONS psql -Xq -h $sockets -p $old_port";
-succeeds('the cutover', @upgrade, '--yes', QuorumMajorUpgrade::replaced($release, $programs, 'pg_dump', <<"END"));
-case "\$*" in *tenant*)
-	$psql shop -c 'REFRESH MATERIALIZED VIEW CONCURRENTLY totals'
-	$psql blueprint -c 'UPDATE prices SET cents = 350 WHERE id = 2'
-esac
-exec "\$BIN/pg_dump" "\$@"
+is(at($old_port, 'shop', <<'SQL'), '', 'a materialized view that will be large');
+CREATE MATERIALIZED VIEW bulky AS SELECT repeat('x', 1000000) AS t FROM generate_series(1, 105) WITH NO DATA;
+ALTER MATERIALIZED VIEW bulky ALTER t SET STORAGE EXTERNAL;
+SQL
+is_refused(
+	'a large view that is refreshed after the first copy stops the cutover',
+	qr/not replicated: \d+ MB, the most in public\.bulky.*accepts writes again/s,
+	after_first_copy("$psql shop -c 'SELECT FROM bulky' || $psql shop -c 'REFRESH MATERIALIZED VIEW bulky'"));
+
+succeeds('the cutover', @upgrade, '--yes', after_first_copy(<<"END"));
+$psql shop -c 'REFRESH MATERIALIZED VIEW CONCURRENTLY totals'
+$psql blueprint -c 'UPDATE prices SET cents = 350 WHERE id = 2'
 END
 unlike($err, qr/run by/, '... runs no function of an owner as a superuser');
 diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
@@ -172,6 +185,7 @@ is(at($new_port, 'shop', $digest), at($old_port, 'shop', $digest), 'unlogged tab
 is(at($new_port, 'shop', "SET ROLE app; $by_index; RESET ALL; RESET ROLE"), '2', '... and indexes');
 is(at($new_port, 'shop', 'TABLE totals'), '3', 'a materialized view has the rows of its last refresh');
 is(at($new_port, 'shop', 'TABLE frozen'), '1', '... also if that is older than the copy');
+is(at($new_port, 'shop', 'SELECT count(*) FROM bulky; DROP MATERIALIZED VIEW bulky'), '105', '... or is large');
 is(at($new_port, 'shop', 'SELECT count(*) FROM nothing'), '0', '... or found no rows');
 like(at($new_port, 'shop', 'TABLE cleared'), qr/has not been populated/, '... or was WITH NO DATA');
 is(at($new_port, 'blueprint', 'INSERT INTO prices (cents) VALUES (400); TABLE prices ORDER BY 1'),

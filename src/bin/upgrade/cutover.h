@@ -41,7 +41,8 @@ extern bool cutover_switch_writes_to_cluster(ClusterPair *pair, bool to_new_clus
 extern bool drop_upgrade_subscription(PGconn *conn);
 
 /* sync_unreplicated.c */
-extern bool sync_unreplicated_rows(PGconn *from, PGconn *to, bool is_replicated, bool is_paused);
+extern bool sync_unreplicated_rows(const Cutover *cutover, PGconn *from, PGconn *to,
+								   bool is_replicated, bool is_paused);
 extern bool sync_unreplicated_databases(const Cutover *cutover, PGconn *from, PGconn *to,
 										bool is_paused);
 

@@ -8,7 +8,7 @@
  *
  * A cutover does this twice.  The first pass copies most rows while clients still write.  The
  * second pass runs while they wait, and skips the materialized views that have not been refreshed
- * since the first.  It must read all tables again, so their size is limited.
+ * since the first.  It must read the other views and all tables again, so their size is limited.
  */
 #include "cutover.h"
 #include "schema_diff.h"
@@ -20,6 +20,7 @@
  * the view's row in pg_class.
  */
 #define MATVIEW_VERSION_SQL	"format('(%s %s %I)', c.oid, c.xmin, current_database())"
+#define IS_UNSYNCED_MATVIEW	"strpos($3, " MATVIEW_VERSION_SQL ") = 0"
 
 /*
  * Query for the names of the relations to compare, and the versions of the materialized views among
@@ -31,7 +32,7 @@
 static const char relations_sql[] =
 "SELECT array_agg(c.oid::regclass::text) AS names,"
 " coalesce(string_agg(" MATVIEW_VERSION_SQL ", '') FILTER (WHERE c.relkind = 'm'), '') AS versions"
-" FROM pg_class c WHERE " IS_USER_RELATION " AND (c.relkind = 'm' AND strpos($3, " MATVIEW_VERSION_SQL ") = 0"
+" FROM pg_class c WHERE " IS_USER_RELATION " AND (c.relkind = 'm' AND " IS_UNSYNCED_MATVIEW
 " OR c.relkind = 'r' AND (c.relpersistence = 'u' AND $2 OR c.relpersistence = 'p' AND NOT $1))"
 " HAVING count(*) > 0";
 
@@ -134,18 +135,26 @@ copy_differing_relations(PGconn *from, PGconn *to, const char *names)
 	return done;
 }
 
+/*
+ * Return false after logging an error if too much would be copied while clients wait.  If
+ * after_first_pass is true, that includes the materialized views that were refreshed since.
+ */
 static bool
-check_tables_are_small(PGconn *from, bool is_replicated)
+check_relations_are_small(PGconn *from, bool is_replicated, bool after_first_pass)
 {
-	char	   *tables;
+	const char *values[] = {is_replicated ? "t" : "f", after_first_pass ? "t" : "f", synced_versions};
+	PGresult   *large =
+		query_checked(from, LARGE_UNREPLICATED_TABLES_SQL("NOT $1", "$2 AND " IS_UNSYNCED_MATVIEW),
+					  lengthof(values), values, STATEMENT_TIMEOUT_MS);
+	bool		small = large != NULL && PQntuples(large) == 0;
 
-	if (!sql_get_optional_value(from, is_replicated ? LARGE_UNREPLICATED_TABLES_SQL("false") :
-								LARGE_UNREPLICATED_TABLES_SQL("true"), &tables))
-		return false;
-	return tables == NULL ||
-		refuse("database \"%s\" has too many rows that are not replicated: %s",
-			   "These rows would be copied during the cutover, while clients wait. To proceed, "
-			   LARGE_UNREPLICATED_TABLES_HINT ".", PQdb(from), tables);
+	if (large != NULL && !small)
+		(void) refuse("database \"%s\" has too many rows that are not replicated: %s",
+					  "These rows would be copied during the cutover, while clients wait. To proceed, "
+					  "refresh no large materialized view during the cutover; "
+					  LARGE_UNREPLICATED_TABLES_HINT ".", PQdb(from), PQgetvalue(large, 0, 0));
+	PQclear(large);
+	return small;
 }
 
 /*
@@ -154,10 +163,13 @@ check_tables_are_small(PGconn *from, bool is_replicated)
  * Returns false after logging an error on failure; the caller must then close both sessions.
  */
 bool
-sync_unreplicated_rows(PGconn *from, PGconn *to, bool is_replicated, bool is_paused)
+sync_unreplicated_rows(const Cutover *cutover, PGconn *from, PGconn *to, bool is_replicated,
+					   bool is_paused)
 {
+	/* A resumed cutover has no first pass, and a refusal would leave both clusters read-only. */
+	bool		after_first_pass = is_paused && !cutover->from->is_standby_cluster;
 	const char *values[] = {is_replicated ? "t" : "f", is_paused ? "t" : "f", synced_versions};
-	PGresult   *row = !check_tables_are_small(from, is_replicated) ? NULL :
+	PGresult   *row = !check_relations_are_small(from, is_replicated, after_first_pass) ? NULL :
 		query_checked(from, relations_sql, lengthof(values), values, STATEMENT_TIMEOUT_MS);
 	bool		done = row != NULL;
 
@@ -206,7 +218,7 @@ sync_database(const Cutover *cutover, const char *database, bool is_paused)
 	PGconn	   *from = cluster_connect_database(cutover->from, database);
 	PGconn	   *to = from != NULL ? cluster_connect_database(cutover->to, database) : NULL;
 	bool		done = to != NULL && (is_paused || check_same_schema(cutover->pair, database)) &&
-		sync_unreplicated_rows(from, to, false, is_paused) && sync_large_objects(from, to);
+		sync_unreplicated_rows(cutover, from, to, false, is_paused) && sync_large_objects(from, to);
 
 	if (done && is_paused)
 		done = sync_sequences(from, to, true) && sync_trigger_states(from, to) &&
