@@ -145,7 +145,6 @@ typedef struct DrillRound
 	int64		later_gap_us;	/* longest time between two writes after the failover */
 	int64		recovery_us;	/* from the fault until all members were healthy again */
 	int64		rows;			/* number of acknowledged rows */
-	int64		unknown;
 	int64		lost;			/* acknowledged rows that are missing from the table */
 	DrillPhase	phases[DRILL_PHASES_MAX];
 	int			phase_count;
@@ -182,8 +181,6 @@ typedef struct DrillReport
 	int			count;
 	bool		passed;
 	const char *summary;
-	const char *role;			/* role that ran the drill */
-	const char *database;		/* database of the test table */
 	int64		started_at;		/* microseconds since 1970 */
 	int64		ended_at;
 } DrillReport;

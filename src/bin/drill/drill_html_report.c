@@ -168,6 +168,7 @@ append_round_chart(PQExpBuffer page, const DrillRound *round)
 static void
 append_page_header(PQExpBuffer page, const DrillReport *report)
 {
+	const PGconn *leader = report->initial_survey->leader->endpoint->conn;
 	const char *word = report->passed ? "passed" : "not passed";
 
 	appendPQExpBufferStr(page, html_head);
@@ -181,9 +182,9 @@ append_page_header(PQExpBuffer page, const DrillReport *report)
 	appendPQExpBufferStr(page, " to ");
 	append_utc_time(page, report->ended_at);
 	appendPQExpBufferStr(page, " UTC, by role ");
-	append_html_escaped(page, report->role);
+	append_html_escaped(page, PQuser(leader));
 	appendPQExpBufferStr(page, " in database ");
-	append_html_escaped(page, report->database);
+	append_html_escaped(page, PQdb(leader));
 	appendPQExpBufferStr(page, ", with pg_quorum " PGQ_VERSION "</p>\n</header>\n");
 }
 

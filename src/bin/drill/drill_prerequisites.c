@@ -28,7 +28,7 @@ list_members_with_setting_off(const Survey *survey, const char *setting)
 			query_value(member->endpoint->conn, "SELECT pg_catalog.current_setting($1, true)", 1,
 						&setting, DRILL_QUERY_TIMEOUT_MS);
 
-		if (value != NULL && strcmp(value, "off") == 0)
+		if (is_same_value(value, "off"))
 			names = names == NULL ? pg_strdup(member->name) : psprintf("%s, %s", names, member->name);
 	}
 	return names;
@@ -239,27 +239,23 @@ check_no_other_drill(PGconn *leader)
 									   " pg_catalog.pg_roles r WHERE r.rolname = current_user)"
 									   " FROM pg_catalog.pg_namespace WHERE nspname = '" DRILL_SCHEMA "'",
 									   0, NULL, DRILL_QUERY_TIMEOUT_MS);
-	bool		schema_exists = result != NULL && PQntuples(result) > 0;
-	bool		busy;
+	const char *busy;
 
-	if (result == NULL || !schema_exists)
+	if (PQntuples(result) == 0)
 		return result != NULL;
 	if (!is_true(PQgetvalue(result, 0, 0)))
 		return refuse("schema \"%s\" already exists, and was not created by a drill",
 					  "Rename the schema, or specify another database with -d.", DRILL_SCHEMA);
 	PQclear(result);
-	result = query_checked(leader, psprintf("SELECT EXISTS (SELECT FROM " DRILL_SCHEMA ".rows WHERE at >"
-											" pg_catalog.clock_timestamp() - interval '%d s')",
-											ACTIVE_DRILL_SECONDS), 0, NULL, DRILL_QUERY_TIMEOUT_MS);
-	busy = result == NULL || is_true(PQgetvalue(result, 0, 0));
-	if (result != NULL && busy)
-	{
-		pg_log_error("another drill is running on this cluster");
-		pg_log_error_detail("Schema \"%s\" has rows that were written in the last minute.", DRILL_SCHEMA);
-		pg_log_error_hint("Wait until the other drill has finished. If it was killed, try again in a minute.");
-	}
-	PQclear(result);
-	return !busy;
+	busy = query_value(leader, psprintf("SELECT EXISTS (SELECT FROM " DRILL_SCHEMA ".rows WHERE at >"
+										" pg_catalog.clock_timestamp() - interval '%d s')",
+										ACTIVE_DRILL_SECONDS), 0, NULL, DRILL_QUERY_TIMEOUT_MS);
+	if (!is_true(busy))
+		return busy != NULL;
+	pg_log_error("another drill is running on this cluster");
+	pg_log_error_detail("Schema \"%s\" has rows that were written in the last minute.", DRILL_SCHEMA);
+	pg_log_error_hint("Wait until the other drill has finished. If it was killed, try again in a minute.");
+	return false;
 }
 
 /*

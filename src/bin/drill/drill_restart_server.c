@@ -56,17 +56,15 @@ void
 drill_victim_detect_restart_method(DrillVictim *victim, const Member *leader)
 {
 	PGconn	   *conn = leader->endpoint->conn;
-	PGresult   *result = query_checked(conn, "SELECT pg_catalog.current_setting('data_directory')", 0,
-									   NULL, DEFAULT_TIMEOUT_SECONDS * 1000);
 	LocalServer server = {0};
 
 	memset(victim, 0, sizeof(*victim));
 	victim->name = pg_strdup(leader->name);
 	victim->address = psprintf("%s:%s", leader->host, leader->pg_port);
-	if (result == NULL)
+	server.directory = query_value(conn, "SELECT pg_catalog.current_setting('data_directory')", 0,
+								   NULL, DEFAULT_TIMEOUT_SECONDS * 1000);
+	if (server.directory == NULL)
 		return;
-	server.directory = pg_strdup(PQgetvalue(result, 0, 0));
-	PQclear(result);
 
 	/*
 	 * The same path may exist on several hosts.  The server is local only if our backend is a child

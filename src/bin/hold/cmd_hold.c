@@ -68,22 +68,20 @@ COMMON_HELP
 static void
 disconnect(Hold *hold)
 {
-	if (hold->conn != NULL)
-		PQfinish(hold->conn);
+	PQfinish(hold->conn);
 	hold->conn = NULL;
 }
 
 /*
  * Log a server error unless it repeats the previous one, so that retries do not flood the output.
- * Pass NULL after a success.
+ * A successful result makes us forget the previous error.
  */
 static void
 report_error_if_changed(Hold *hold, const PGresult *error)
 {
-	const char *message = error != NULL ?
-		PQresultErrorField(error, PG_DIAG_MESSAGE_PRIMARY) : NULL;
+	const char *message = PQresultErrorField(error, PG_DIAG_MESSAGE_PRIMARY);
 
-	if (message != NULL && (hold->last_error == NULL || strcmp(message, hold->last_error) != 0))
+	if (message != NULL && !is_same_value(message, hold->last_error))
 	{
 		report_sql_error(error);
 		if (has_sqlstate(error, "42501") && PQresultErrorField(error, PG_DIAG_MESSAGE_HINT) == NULL)
@@ -118,8 +116,7 @@ call_lease_function(Hold *hold, const char *sql, int count, const char *const *v
 	if (result != NULL && PQntuples(result) == 1)
 		value = pg_strdup(PQgetvalue(result, 0, 0));
 	if (result != NULL)
-		report_error_if_changed(hold, PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY) ? result :
-								NULL);
+		report_error_if_changed(hold, result);
 	hold->permanent_error = is_permanent_error(result);
 	if (value == NULL)
 		disconnect(hold);

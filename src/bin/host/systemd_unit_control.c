@@ -17,7 +17,7 @@
 #include <unistd.h>
 
 #include "bin/base/file_io.h"
-#include "bin/base/cli_common.h"
+#include "common/string.h"
 #include "fe_utils/simple_list.h"
 
 #define DROP_IN_DIRECTORY	"/etc/systemd/system/%s.d"
@@ -125,9 +125,8 @@ systemd_unit_of_process(const char *pid)
 	while (text != NULL && (line = strsep(&text, "\n")) != NULL)
 	{
 		char	   *name = strrchr(line, '/');
-		size_t		length = strlen(line);
 
-		if (name != NULL && length > 8 && strcmp(line + length - 8, ".service") == 0)
+		if (name != NULL && pg_str_endswith(name, ".service"))
 			return name + 1;
 	}
 	return NULL;
@@ -177,8 +176,7 @@ systemd_unit_of_running_server(const LocalServer *server)
 	char	   *group = pid != NULL ? systemd_unit_of_process(pid) : NULL;
 	char	   *unit = pid != NULL && server->config_directory != NULL && server->unit == NULL ?
 		debian_unit_name(server->config_directory) : group;
-	const char *arguments[] = {SYSTEMCTL, "show", "--property=MainPID", "--value", unit, NULL};
-	char	   *main_pid;
+	const char *main_pid;
 
 	if (unit == NULL)
 		return NULL;
@@ -187,8 +185,9 @@ systemd_unit_of_running_server(const LocalServer *server)
 	 * Without D-Bus, "systemctl show" works only for root.  Fall back on the postmaster's cgroup,
 	 * if it is the expected Debian unit or if systemd executed the postmaster directly.
 	 */
-	if (!ask_program(arguments, &main_pid) || main_pid == NULL)
-		return group != NULL && strcmp(group, unit) == 0 &&
+	main_pid = systemd_unit_property(unit, "MainPID");
+	if (main_pid[0] == '\0')
+		return is_same_value(group, unit) &&
 			(server->config_directory != NULL || is_systemd_main_process(pid)) ? unit : NULL;
 
 	/*

@@ -175,7 +175,7 @@ archive_read_timeline_history(Archive *archive)
 					  "Check that restore_command can fetch the history file of that timeline, or choose "
 					  "another timeline with --timeline.", archive->target->timeline);
 	if (!archive->failed && archive_fetch_file(archive, psprintf("%08X.history", timeline), "history"))
-		text = file_read_text_if_exists(psprintf("%s/" WORK_DIRECTORY "/history", archive->directory));
+		text = file_read_text_if_exists(archive_work_path(archive, "history"));
 	parts[0] = (HistoryEntry) {timeline, 0};
 	archive->history_count = 1;
 	while (text != NULL && (line = strsep(&text, "\n")) != NULL &&
@@ -217,6 +217,13 @@ archive_segment_name(const Archive *archive, uint32 timeline, uint64 segment)
 					(uint32) (segment % per_id));
 }
 
+/* Return the path at which archive_fetch_segment() stores a segment. */
+char *
+archive_segment_path(const Archive *archive, uint64 segment)
+{
+	return archive_work_path(archive, archive_segment_name(archive, 1, segment));
+}
+
 /*
  * Return the segment number in a WAL file name, or 0 if it cannot be parsed.
  */
@@ -247,7 +254,7 @@ close_fetched_segment(FILE *file, const char *path)
 static bool
 is_valid_segment(Archive *archive, uint64 segment)
 {
-	const char *path = archive_work_path(archive, archive_segment_name(archive, 1, segment));
+	const char *path = archive_segment_path(archive, segment);
 	XLogPageHeaderData page = {0};
 	struct stat status;
 	FILE	   *file = fopen(path, "r");
@@ -270,7 +277,7 @@ is_valid_segment(Archive *archive, uint64 segment)
 bool
 archive_segment_has_later_record(const Archive *archive, uint64 segment, uint64 lsn)
 {
-	const char *path = archive_work_path(archive, archive_segment_name(archive, 1, segment));
+	const char *path = archive_segment_path(archive, segment);
 	FILE	   *file = fopen(path, "r");
 	uint64		page_lsn = segment * archive->segment_size;
 	char		page[XLOG_BLCKSZ];

@@ -51,6 +51,7 @@ extern bool archive_follows_latest_timeline(const Archive *archive);
 extern bool archive_read_timeline_history(Archive *archive);
 
 extern char *archive_segment_name(const Archive *archive, uint32 timeline, uint64 segment);
+extern char *archive_segment_path(const Archive *archive, uint64 segment);
 extern uint64 archive_segment_number(const Archive *archive, const char *name);
 
 extern bool archive_segment_has_later_record(const Archive *archive, uint64 segment, uint64 lsn);

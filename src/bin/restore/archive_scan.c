@@ -49,15 +49,13 @@ parse_waldump_line(char *line, WalRecordInfo *record, char **description)
 	char	   *number = strstr(line, ", tx: ");
 	char	   *lsn = strstr(line, ", lsn: ");
 	char	   *time;
-	uint32		at[2];
 
 	*description = strstr(line, ", desc: ");
 	*record = (WalRecordInfo) {0};
-	if (number == NULL || lsn == NULL || *description == NULL ||
-		sscanf(lsn, ", lsn: %X/%X", &at[0], &at[1]) != 2)
+	if (number == NULL || lsn == NULL || *description == NULL)
 		return false;
 	*description += strlen(", desc: ");
-	record->lsn = (uint64) at[0] << 32 | at[1];
+	record->lsn = pgq_parse_lsn(lsn + strlen(", lsn: "));
 	record->xid = (uint32) strtoul(number + strlen(", tx: "), NULL, 10);
 	record->restore_point = skip_prefix(*description, "RESTORE_POINT ");
 	record->is_commit = strncmp(*description, "COMMIT", 6) == 0;
@@ -342,7 +340,7 @@ scan_batch_for_skewed_commits(Archive *archive, uint64 first)
 	if (segment > first)
 		(void) run_waldump_on_batch(archive, first, segment - 1);
 	for (uint64 read = first; read < segment; read++)
-		(void) unlink(archive_work_path(archive, archive_segment_name(archive, 1, read)));
+		(void) unlink(archive_segment_path(archive, read));
 	continues = segment - first == BATCH_SEGMENTS &&
 		strcmp(before, archive->found->skewed_commit_lsn) != 0;
 	free(before);
@@ -415,7 +413,7 @@ scan_segments(Archive *archive, uint64 first)
 			 */
 			bad_segment = run_waldump_on_batch(archive, first, segment - 1);
 			for (; first + 1 < segment; first++)
-				(void) unlink(archive_work_path(archive, archive_segment_name(archive, 1, first)));
+				(void) unlink(archive_segment_path(archive, first));
 		}
 	}
 	if (bad_segment != NO_SEGMENT)
@@ -482,11 +480,13 @@ begin_archive_scan(Archive *archive)
 	return archive_read_timeline_history(archive);
 }
 
-static void
-remove_scan_files(const Archive *archive)
+/* Remove the files of a scan.  Returns false if it was interrupted or has logged an error. */
+static bool
+end_archive_scan(const Archive *archive)
 {
 	(void) remove_tree(psprintf("%s/" WORK_DIRECTORY, archive->directory));
 	(void) unlink(psprintf("%s/" RESTORED_FILE, archive->directory));
+	return !archive->failed && !interrupted();
 }
 
 /*
@@ -512,13 +512,12 @@ archive_predict_recovery_end(const char *directory, const char *restore_command,
 		found->timeline = find_stop_timeline(&archive);
 		archive_find_bypassed_commits(&archive);
 	}
-	remove_scan_files(&archive);
 	found->segments = (int) (found->end_lsn / archive.segment_size - first);
 	if (!archive.consistency_known)
 		found->consistent = is_consistent_at(&archive, found->end_lsn);
 	found->target_reached = archive.target_reached || target->kind == TARGET_NONE ||
 		(target->kind == TARGET_IMMEDIATE && found->consistent);
-	return opened && !archive.failed && !interrupted();
+	return end_archive_scan(&archive) && opened;
 }
 
 /* ---- checking the point at which recovery ran out of WAL ---- */
@@ -643,8 +642,7 @@ archive_verify_end_of_wal(const char *directory, const char *restore_command,
 	}
 	if (opened && name == NULL)
 		archive_find_bypassed_commits(&archive);
-	remove_scan_files(&archive);
-	return opened && !archive.failed && !interrupted();
+	return end_archive_scan(&archive) && opened;
 }
 
 /* ---- copying all archived WAL into pg_wal ---- */
@@ -656,7 +654,7 @@ archive_verify_end_of_wal(const char *directory, const char *restore_command,
 static bool
 move_into_pg_wal(Archive *archive, const char *name, const char *work_name)
 {
-	char	   *from = psprintf("%s/" WORK_DIRECTORY "/%s", archive->directory, work_name);
+	char	   *from = archive_work_path(archive, work_name);
 	char	   *to = psprintf("%s/pg_wal/%s", archive->directory, name);
 
 	if (rename(from, to) == 0)
@@ -732,6 +730,5 @@ archive_copy_to_pg_wal(const char *directory, const char *restore_command, const
 	}
 	if (opened)
 		copy_segments_to_pg_wal(&archive, backup->start_lsn / backup->segment_size);
-	remove_scan_files(&archive);
-	return opened && !archive.failed && !interrupted();
+	return end_archive_scan(&archive) && opened;
 }

@@ -44,18 +44,21 @@ restore_add_target_option(Restore *restore, const char *setting, const char *val
 }
 
 /*
- * Record a --set option.  Recovery target settings are treated like --until, so that they do not
- * remain in the new member's configuration.  Exits if the assignment is malformed.
+ * Option handler for --set, whose target is the Restore.  Recovery target settings are treated like
+ * --until, so that they do not remain in the new member's configuration.  Exits if the assignment
+ * is malformed.
  */
-void
-restore_add_set_option(Restore *restore, const char *assignment)
+bool
+restore_option_add_setting(const Option *option, char *value)
 {
+	Restore    *restore = option->target;
 	Settings	one = {0};
 
-	settings_add_from_assignment(&one, assignment);
+	settings_add_from_assignment(&one, value);
 	settings_add(is_recovery_target_setting(one.names[0]) ? &restore->requested_target :
 				 &restore->setup.extra,
 				 one.names[0], one.values[0]);
+	return true;
 }
 
 static bool

@@ -35,9 +35,7 @@ is_archiving_enabled(const Restore *restore)
 static bool
 has_pgbouncer_configured(const Restore *restore)
 {
-	const char *poolers = server_setting(&restore->setup.server, "quorum.pgbouncer");
-
-	return poolers != NULL && poolers[0] != '\0';
+	return server_setting(&restore->setup.server, "quorum.pgbouncer") != NULL;
 }
 
 /*

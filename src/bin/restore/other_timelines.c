@@ -39,12 +39,6 @@ fetch_timeline_begin(Archive *archive, uint32 timeline)
 	return begin;
 }
 
-static void
-remove_segment(const Archive *archive, uint64 segment)
-{
-	(void) unlink(archive_work_path(archive, archive_segment_name(archive, 1, segment)));
-}
-
 /* Return true if the archive has a commit of the timeline at or after the LSN. */
 static bool
 has_commit_from(Archive *archive, uint32 timeline, uint64 lsn)
@@ -63,11 +57,11 @@ has_commit_from(Archive *archive, uint32 timeline, uint64 lsn)
 		found = archive_segments_have_commit(archive, segment > first ? segment - 1 : first,
 											 segment, lsn);
 		if (segment > first)
-			remove_segment(archive, segment - 1);
+			(void) unlink(archive_segment_path(archive, segment - 1));
 		if (found || !archive_fetch_segment_of_timeline(archive, timeline, segment + 1))
 			break;
 	}
-	remove_segment(archive, segment);
+	(void) unlink(archive_segment_path(archive, segment));
 	return found;
 }
 

@@ -87,24 +87,17 @@ is_false_value(const char *value)
 static bool
 parse_target_value(RecoveryTarget *target)
 {
-	uint32		high;
-	uint32		low;
-
 	if (target->kind == TARGET_XID)
 		target->xid = (uint32) strtoull(target->value, NULL, 0);
-	if (target->kind == TARGET_LSN)
+	else if (target->kind == TARGET_LSN)
 	{
 		if (!is_lsn(target->value) || strcspn(target->value, "/") > LSN_DIGITS ||
-			strlen(strchr(target->value, '/') + 1) > LSN_DIGITS ||
-			sscanf(target->value, "%X/%X", &high, &low) != 2)
+			strlen(strchr(target->value, '/') + 1) > LSN_DIGITS)
 			return refuse("\"%s\" is not a valid LSN", NULL, target->value);
-		target->lsn = (uint64) high << 32 | low;
+		target->lsn = pgq_parse_lsn(target->value);
 	}
-	if (!target->exclusive || target->kind == TARGET_TIME || target->kind == TARGET_LSN ||
-		target->kind == TARGET_XID)
-		return true;
-	/* PostgreSQL ignores recovery_target_inclusive for the other kinds of target. */
-	target->exclusive = false;
+	else if (target->kind != TARGET_TIME)
+		target->exclusive = false;	/* PostgreSQL ignores recovery_target_inclusive there */
 	return true;
 }
 

@@ -43,7 +43,7 @@ extern char *restore_path(const Restore *restore, const char *name);
 
 extern bool restore_add_target_option(Restore *restore, const char *setting, const char *value);
 
-extern void restore_add_set_option(Restore *restore, const char *assignment);
+extern bool restore_option_add_setting(const Option *option, char *value);
 
 extern const char *restore_get_configured_setting(const Restore *restore, const char *setting);
 

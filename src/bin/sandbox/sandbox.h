@@ -88,7 +88,6 @@ extern void sandbox_environment_exec(const Sandbox *sandbox);
 extern int	sandbox_run(const Sandbox *sandbox);
 
 /* sandbox_member.c */
-extern pid_t sandbox_fork(const struct passwd *user, int death_signal);
 extern void sandbox_wait_for(const volatile bool *flag);
 extern bool sandbox_member_run(const Sandbox *sandbox, int index);
 extern bool sandbox_member_create_database(const Sandbox *sandbox);

@@ -70,11 +70,11 @@ set_stop_action(struct sigaction action)
 			(void) sigaction(numbers[i], &action, NULL);
 }
 
-/* Like sandbox_fork(), for a child of the keeper. */
+/* Like fork_tied_child(), for a child of the keeper. */
 static pid_t
 fork_child(const struct passwd *user, int death_signal)
 {
-	pid_t		pid = sandbox_fork(user, death_signal);
+	pid_t		pid = fork_tied_child(user, death_signal);
 
 	if (pid == 0)
 		set_stop_action((struct sigaction) {.sa_handler = SIG_DFL});
@@ -234,8 +234,7 @@ remove_directory(const Sandbox *sandbox)
 		if ((pids[i] = fork()) == 0)
 			_exit(remove_at(fd, sandbox->members[i].name) ? EXIT_FINE : EXIT_DEGRADED);
 	for (int i = 0; i < SANDBOX_MEMBERS; i++)
-		if (pids[i] > 0)
-			(void) waitpid(pids[i], NULL, 0);
+		(void) pgq_wait_for_child(pids[i]);
 	if (fd >= 0)
 		close(fd);
 	return remove_at(AT_FDCWD, sandbox->directory) ||

@@ -107,11 +107,10 @@ static bool
 switch_over_to_site(AdminOptions *admin, const Survey *survey, PGconn *leader)
 {
 	const Member *next = choose_leader_at_site(survey, admin->site, true);
-	const char *survives = result_field(survey->reference->results[0], 0, "survives");
 
 	if (next == NULL)
 		return false;
-	if (survives != NULL && strcmp(survives, "zone") == 0)
+	if (is_same_value(result_field(survey->reference->results[0], 0, "survives"), "zone"))
 	{
 		printf("the cluster no longer survives the loss of a zone; run \"%s\" afterwards\n",
 			   command_line_for_hint("survive zone"));
@@ -310,7 +309,6 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 	const char *values[] = {admin->site};
 	PGconn	   *session;
 	PGresult   *found;
-	char	   *answer;
 	bool		lost;
 
 	if (next == NULL)
@@ -332,8 +330,7 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 		   next->lsn ? next->lsn : "?", next->timeline ? next->timeline : "?");
 	print_data_loss_estimate(found, next);
 	print_split_brain_risk(survey, found);
-	answer = admin->yes ? NULL : ask_text("To continue, type the name of the site: ", true);
-	if (!admin->yes && (answer == NULL || strcmp(answer, admin->site) != 0))
+	if (!admin->yes && !is_same_value(ask_text("To continue, type the name of the site: ", true), admin->site))
 		return refuse_exit("not confirmed, nothing was changed", NULL);
 	if (!best_copy_make_leader(session, next, "takeover", admin->site))
 		return EXIT_DEGRADED;
@@ -362,10 +359,8 @@ cmd_takeover(int argc, char **argv)
 	for (int i = 0; i < survey->count; i++)
 		members += is_data_member_at_site(&survey->members[i], admin.site);
 	if (members == 0)
-	{
-		pg_log_error("site \"%s\" has no member that stores data", admin.site);
-		pg_log_error_hint("\"%s\" shows the site of each member.", command_line_for_hint("status"));
-		return EXIT_DEGRADED;
-	}
+		return refuse_exit("site \"%s\" has no member that stores data",
+						   psprintf("\"%s\" shows the site of each member.", command_line_for_hint("status")),
+						   admin.site);
 	return survey->leader != NULL ? take_over_planned(&admin) : take_over_forced(&admin, survey);
 }

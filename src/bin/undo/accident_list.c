@@ -124,7 +124,7 @@ lookup_pending_table_name(const PGresult *result, int row, PGconn *conn, PGconn 
 		query(conn, pending_relation_sql, 3, values, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	const char *name = NULL;
 
-	if (since != NULL && PQresultStatus(since) == PGRES_TUPLES_OK && PQntuples(since) > 0)
+	if (PQntuples(since) > 0)
 	{
 		const char *of[] = {result_field(since, 0, "schema"), PQgetvalue(since, 0, 2),
 		result_field(since, 0, "relation"), result_field(since, 0, "new_schema")};
@@ -222,9 +222,8 @@ print_covered_range(const Undo *undo, PGconn *conn, bool nothing)
 		" FROM quorum.get_accidents_range()";
 	static const char none[] = "nothing was dropped, truncated, deleted or updated in bulk";
 	PGresult   *range = query(conn, sql, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
-	bool		succeeded = range != NULL && PQresultStatus(range) == PGRES_TUPLES_OK;
-	const char *begins = succeeded ? result_field(range, 0, "begins") : NULL;
-	const char *ends = succeeded ? result_field(range, 0, "ends") : NULL;
+	const char *begins = result_field(range, 0, "begins");
+	const char *ends = result_field(range, 0, "ends");
 	bool		complete = undo->socket_dir != NULL ||
 		(ends != NULL && atof(ends) > (double) time(NULL) - UP_TO_DATE_S);
 
@@ -253,9 +252,8 @@ print_covered_range(const Undo *undo, PGconn *conn, bool nothing)
 int
 undo_print_unreplayed_accidents(const Undo *undo, PGconn *conn)
 {
-	const char *values[] = {undo->rows};
 	PrintedLines printed = {.xid = "", .lines = ""};
-	PGresult   *result = query_checked(conn, accidents_sql, 1, values, LONG_STATEMENT_MS);
+	PGresult   *result = query_checked(conn, accidents_sql, 1, &undo->rows, LONG_STATEMENT_MS);
 	ConnCache	last = {0};
 
 	if (result == NULL)

@@ -116,10 +116,9 @@ leader_is_writable(PGconn *leader)
 	char	   *read_only = sql_get_value(leader, "SELECT pg_catalog.current_setting("
 										  "'default_transaction_read_only')::pg_catalog.bool");
 
-	if (read_only == NULL || !is_true(read_only))
-		return read_only != NULL;
-	pg_log_error("cannot recover rows here: a major upgrade is in progress, and clients write to another cluster");
-	return false;
+	if (is_true(read_only))
+		return refuse("cannot recover rows here: a major upgrade is in progress, and clients write to another cluster", NULL);
+	return read_only != NULL;
 }
 
 /*
@@ -265,7 +264,7 @@ undo_from_delayed_standbys(Undo *undo)
 	CommonOptions lookup;
 	Survey	   *survey;
 	const Member *standby;
-	bool	   *tried;
+	bool		tried[MEMBERS_MAX] = {false};
 	int			code = UNDO_TRY_NEXT_STANDBY;
 
 	if (role_needs_tcp_connection(&undo->common))
@@ -282,7 +281,6 @@ undo_from_delayed_standbys(Undo *undo)
 	if (lookup.directory != NULL)
 		lookup.username = NULL;
 	survey = survey_collect_or_exit(&lookup);
-	tried = pg_malloc0(survey->count * sizeof(bool));
 	standby = choose_delayed_standby(survey, tried);
 	if (standby == NULL)
 	{

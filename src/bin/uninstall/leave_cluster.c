@@ -131,10 +131,9 @@ find_primary(Uninstall *uninstall, PGconn *local)
 		for (SimpleStringListCell *cell = uninstall->databases.head; cell; cell = cell->next)
 		{
 			PGconn	   *conn = connect_as_member(uninstall, cell->val);
-			const char *identifier =
-				PQstatus(conn) == CONNECTION_OK ? sql_get_value(conn, system_identifier_sql) : NULL;
 
-			if (identifier != NULL && strcmp(identifier, own_identifier) == 0)
+			if (PQstatus(conn) == CONNECTION_OK &&
+				is_same_value(sql_get_value(conn, system_identifier_sql), own_identifier))
 			{
 				uninstall->primary = conn;
 				return true;

@@ -107,7 +107,6 @@ extern bool up_witness_start(const Up *up);
 extern bool up_witness_join(const Up *up, bool replace);
 
 /* up_process.c */
-extern pid_t up_fork(void);
 extern bool up_wait_for_child(pid_t pid);
 extern void up_sleep(int ms);
 extern int	up_exec_when_ready(const Up *up, int (*prepare) (const Up *up));

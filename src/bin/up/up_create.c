@@ -311,7 +311,7 @@ up_create_cluster(const Up *up)
 					  "or use a subdirectory.", up->setup.server.directory);
 	if (mkdir(marker, PG_DIR_MODE_OWNER) != 0 || fsync_parent_path(marker) != 0)
 		return refuse("could not create directory \"%s\": %m", NULL, marker);
-	pid = up_fork();
+	pid = fork_tied_child(NULL, SIGTERM);
 	if (pid == 0)
 		exit(build_first_member(up) ? EXIT_FINE : EXIT_DEGRADED);
 	if (!up_wait_for_child(pid))

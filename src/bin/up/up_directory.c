@@ -129,7 +129,7 @@ bool
 up_directory_prepare_and_lock(const Up *up)
 {
 	char	   *directory = pg_strdup(up->setup.server.directory);
-	int64		deadline = monotonic_ms() + LOCK_WAIT_MS;
+	Retry		retry = retry_for(LOCK_WAIT_MS, 50);
 	struct stat status;
 	int			fd;
 
@@ -144,9 +144,8 @@ up_directory_prepare_and_lock(const Up *up)
 					  "a volume, use a subdirectory.", directory);
 	while (flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
 	{
-		if (interrupted() || monotonic_ms() >= deadline)
+		if (!retry_next(&retry))
 			return refuse("another \"%s up\" command is already running for directory \"%s\"", NULL, progname, directory);
-		up_sleep(50);
 	}
 
 	/*

@@ -184,7 +184,7 @@ up_responder_start(const Up *up, bool is_empty)
 	memcpy(report.incarnation, &responder_incarnation, sizeof(uint64));
 	hash_declaration(up, &up->self, report.declaration);
 	derive_discovery_key(up);
-	responder_pid = up_fork();
+	responder_pid = fork_tied_child(NULL, SIGTERM);
 	if (responder_pid == 0)
 		serve_reports(listener, &report);
 	close(listener);
@@ -452,7 +452,7 @@ observe_in_child(const Up *up, const char *name, int limit_ms, Observation *seen
 
 	if (shared == MAP_FAILED)
 		pg_fatal("could not map memory: %m");
-	pid = up_fork();
+	pid = fork_tied_child(NULL, SIGTERM);
 	if (pid == 0)
 	{
 		signal(SIGTERM, SIG_DFL);

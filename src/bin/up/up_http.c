@@ -60,7 +60,7 @@ up_http_start(const Up *up)
 	if (http_address_parse_list(addresses, parsed) <= 0)
 		return;
 	strlcpy(snapshot.name, up->setup.name, sizeof(snapshot.name));
-	http_pid = up_fork();
+	http_pid = fork_tied_child(NULL, SIGTERM);
 	if (http_pid != 0)
 		return;
 	http_server_setup_signals();

@@ -9,6 +9,7 @@
 #include "up.h"
 
 #include <fcntl.h>
+#include <signal.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -228,7 +229,7 @@ join_as_server(const Up *up, bool replace, bool is_running)
 static bool
 try_to_join(const Up *up, bool replace, bool is_running)
 {
-	pid_t		pid = up_fork();
+	pid_t		pid = fork_tied_child(NULL, SIGTERM);
 	int			code;
 
 	if (pid != 0)

@@ -93,26 +93,25 @@ up_record_declaration(const Up *up)
 static bool
 compare_with_record(const Up *up, Settings *changes, const char **dropped)
 {
-	static Setup recorded;
+	Settings	recorded = {0};
 	const Settings *declared = &up->setup.extra;
 	int			count = 0;
 
-	settings_add_from_file_text(&recorded.extra, file_read_text_if_exists(up_path(up, RECORD_FILE)),
+	settings_add_from_file_text(&recorded, file_read_text_if_exists(up_path(up, RECORD_FILE)),
 								RECORD_FILE);
 	for (int i = 0; i < declared->count; i++)
 	{
 		const char *name = declared->names[i];
-		const char *value = setup_given_value(&up->setup, name, NULL);
-		const char *before = setup_given_value(&recorded, name, NULL);
+		const char *value = settings_get(declared, name);
 
-		if (before == NULL || strcmp(before, value) != 0)
+		if (!is_same_value(settings_get(&recorded, name), value))
 			settings_add(changes, name, value);
 	}
-	for (int i = 0; i < recorded.extra.count; i++)
+	for (int i = 0; i < recorded.count; i++)
 	{
-		const char *name = recorded.extra.names[i];
+		const char *name = recorded.names[i];
 
-		if (setup_given_value(&up->setup, name, NULL) != NULL)
+		if (settings_get(declared, name) != NULL)
 			continue;
 
 		/* A member does not work with PostgreSQL's defaults for these settings. */
@@ -138,8 +137,7 @@ create_trial_directory(const Up *up, const char *trial)
 	char	  **names = pgfnames(up->setup.server.directory);
 	bool		done;
 
-	if (access(trial, F_OK) == 0)
-		(void) rmtree(trial, true);
+	(void) remove_tree(trial);
 	done = names != NULL && mkdir(trial, PG_DIR_MODE_OWNER) == 0;
 	for (int i = 0; done && names[i] != NULL; i++)
 	{

@@ -83,7 +83,7 @@ up_witness_configure(const Up *up)
 static void
 start_in_background(const Up *up, const char *log)
 {
-	pid_t		pid = up_fork();
+	pid_t		pid = fork_tied_child(NULL, SIGTERM);
 	int			fd;
 
 	if (pid != 0)
@@ -107,7 +107,6 @@ up_witness_start(const Up *up)
 	const char *unit = up->setup.server.unit;
 	StartupLog	log = startup_log_mark(up->setup.server.log != NULL ? up->setup.server.log :
 									   up_path(up, "witness.log"));
-	int64		deadline = monotonic_ms() + START_MS;
 
 	if (unit == NULL && strcmp(up->setup.server.directory, PACKAGE_DIRECTORY) == 0 &&
 		access("/run/systemd/system", F_OK) == 0)
@@ -117,10 +116,9 @@ up_witness_start(const Up *up)
 	else if (!systemd_control_unit("start", unit))
 		return refuse("could not start systemd unit \"%s\"", "Starting the unit of the witness requires root "
 															 "privileges. Run the same command as root.", unit);
-	while (!up_witness_is_running(up) && !interrupted() && monotonic_ms() < deadline)
-		up_sleep(10);
-	if (up_witness_is_running(up))
-		return true;
+	for (Retry retry = retry_for(START_MS, 10); retry_next(&retry);)
+		if (up_witness_is_running(up))
+			return true;
 	pg_log_error("the witness has not started");
 	startup_log_quote(&log, up->setup.server.directory);
 	pg_log_error_hint("See witness.log in the witness's directory, or the systemd journal.");
