@@ -12,10 +12,8 @@
 #include <unistd.h>
 
 #include "bin/host/member_config_files.h"
-#include "bin/host/local_server_control.h"
 #include "bin/host/server_startup.h"
 #include "bin/base/file_io.h"
-#include "bin/cluster/member_survey.h"
 
 #define SUPERVISOR_GRACE_US		(5 * INT64CONST(1000000))	/* time for a supervisor to restart the
 															 * server */

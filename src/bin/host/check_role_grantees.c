@@ -6,8 +6,6 @@
  * creates.  Such a user could create our role before we do, and so obtain all privileges that we
  * grant to it later.
  */
-#include "postgres_fe.h"
-
 #include "setup.h"
 
 /*

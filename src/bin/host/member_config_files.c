@@ -7,7 +7,6 @@
  */
 #include "member_config_files.h"
 
-#include <ctype.h>
 #include <unistd.h>
 
 #include "bin/base/config_syntax.h"

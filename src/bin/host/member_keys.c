@@ -9,7 +9,6 @@
 #include "member_keys.h"
 
 #include <sys/mman.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/file_utils.h"

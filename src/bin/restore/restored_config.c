@@ -10,12 +10,10 @@
  *
  * We also correct listen_addresses, since this host may not have the addresses of the original one.
  */
-#include "postgres_fe.h"
+#include "restore.h"
 
-#include <errno.h>
 #include <sys/stat.h>
 
-#include "restore.h"
 #include "shared/local_address.h"
 
 /*

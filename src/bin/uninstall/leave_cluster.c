@@ -11,9 +11,6 @@
  */
 #include "uninstall.h"
 
-#include <unistd.h>
-
-#include "bin/cluster/client_config_formats.h"
 #include "bin/cluster/leader_connection.h"
 #include "bin/member/inherit_attributes.h"
 #include "shared/conninfo_builder.h"

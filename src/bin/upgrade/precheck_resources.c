@@ -2,15 +2,12 @@
  * precheck_resources.c
  *	  Check that this host has a location, disk space and memory for the upgraded server.
  */
-#include "postgres_fe.h"
+#include "upgrade.h"
 
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "bin/base/parallel_query.h"
 #include "bin/member/target_directories.h"
-#include "upgrade.h"
-#include "prechecks_and_shared_sql.h"
 
 static const char resource_needs_sql[] =
 "SELECT (SELECT pg_catalog.sum(pg_catalog.pg_database_size(oid)) FROM pg_catalog.pg_database)"
