@@ -104,8 +104,14 @@ like(
 like(error_of($damaged, 'SELECT 1', 'user=app'), qr/connection .* failed: FATAL: +$refusal/, 'a client is rejected');
 $reader->ask('SELECT count(*) FROM t');
 like($reader->error, qr/FATAL: +57P01: $refusal/, 'a session from before the promotion is terminated');
-like(error_of($damaged, "SET quorum.read_consistency = local; $_"), qr/ERROR: +$refusal/, "a superuser cannot run $_")
-  for 'TABLE t', 'INSERT INTO t VALUES (3)', 'VACUUM t', 'CREATE INDEX ON t (id)', 'SELECT lo_create(0)';
+
+# The queries of a login trigger are refused too.
+my $no_trigger = $damaged->pg_version->major >= 17 ? 'options=--event_triggers=off' : '';
+like(
+	error_of($damaged, "SET quorum.read_consistency = local; $_", $no_trigger),
+	qr/ERROR: +$refusal/,
+	"a superuser cannot run $_"
+) for 'TABLE t', 'INSERT INTO t VALUES (3)', 'VACUUM t', 'CREATE INDEX ON t (id)', 'SELECT lo_create(0)';
 is( error_of(
 		$damaged, 'SET quorum.read_consistency = local; SELECT count(attname) FROM pg_attribute',
 		'application_name=pg_quorum'),
