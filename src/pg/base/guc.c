@@ -77,10 +77,12 @@ typedef struct Setting
 	bool	   *bool_var;
 	int			min;			/* min and max apply to int_var only */
 	int			max;
+	GucStringCheckHook check;	/* the hooks apply to string_var only */
+	GucStringAssignHook assign;
+	GucShowHook show;
 } Setting;
 
-static GucStringCheckHook check_hook_for(const Setting *setting);
-static GucStringAssignHook assign_hook_for(const Setting *setting);
+static void assign_conninfo(const char *value, void *extra);
 static bool check_lease_duration(char **value, void **extra, GucSource source);
 static void assign_lease_duration(const char *value, void *extra);
 static const char *show_lease_duration(void);
@@ -91,98 +93,101 @@ static bool check_http_address(char **value, void **extra, GucSource source);
 static const Setting settings[] = {
 	{"quorum.node_name", "Sets the name of this member, which must be unique in the cluster.",
 		"Up to 63 lower case letters, digits, _ and -. If empty, the server does not join a cluster.",
-	PGC_POSTMASTER, 0, &pgq_node_name, NULL, NULL, 0, 0},
+	PGC_POSTMASTER, 0, .string_var = &pgq_node_name},
 	{"quorum.address", "Sets the host and port at which other members reach the quorum port of this member.",
 		"host:port, or [address]:port for IPv6. The port must differ from the PostgreSQL port.",
-	PGC_POSTMASTER, 0, &pgq_address, NULL, NULL, 0, 0},
+	PGC_POSTMASTER, 0, .string_var = &pgq_address},
 	{"quorum.listen_all", "Opens the quorum port on all addresses of this host.",
 		"When off, the port is opened only on the addresses of the host in quorum.address.",
-	PGC_POSTMASTER, 0, NULL, NULL, &pgq_listen_all, 0, 0},
+	PGC_POSTMASTER, 0, .bool_var = &pgq_listen_all},
 	{"quorum.secret_file", "Sets the file that contains the cluster secret.",
 		"Relative to the data directory. Readable by the owner of the server only.",
-	PGC_SIGHUP, 0, &pgq_secret_file, NULL, NULL, 0, 0},
+	PGC_SIGHUP, 0, .string_var = &pgq_secret_file},
 	{"quorum.conninfo", "Sets the connection options for replication between members.",
 		"libpq keywords such as user, password or sslmode. The host and port come from the member list.",
-	PGC_SIGHUP, GUC_SUPERUSER_ONLY, &pgq_conninfo, NULL, NULL, 0, 0},
+	PGC_SIGHUP, GUC_SUPERUSER_ONLY, .string_var = &pgq_conninfo, .check = pgq_conninfo_check_hook,
+	.assign = assign_conninfo},
 	{"quorum.lease_duration", "Sets how long the leader may serve clients after its last contact with a majority.",
 		"An unresponsive leader is replaced after this time. \"auto\" means 2 s. "
 		"Use the same value on every member.",
-	PGC_SIGHUP, 0, &pgq_lease_setting, NULL, NULL, 0, 0},
+	PGC_SIGHUP, 0, .string_var = &pgq_lease_setting, .check = check_lease_duration,
+	.assign = assign_lease_duration, .show = show_lease_duration},
 	{"quorum.heartbeat_interval", "Sets the time between heartbeats of the leader.",
 		"0 means a tenth of quorum.lease_duration. The maximum is a third of quorum.lease_duration.",
-	PGC_SIGHUP, GUC_UNIT_MS, NULL, &pgq_heartbeat_interval, NULL, 0, LEASE_MS_MAX / 3},
+	PGC_SIGHUP, GUC_UNIT_MS, .int_var = &pgq_heartbeat_interval, .max = LEASE_MS_MAX / 3},
 	{"quorum.promotion_limit", "A new leader resigns if its promotion makes no progress for this time.", NULL,
-	PGC_SIGHUP, GUC_UNIT_MS, NULL, &pgq_promotion_limit, NULL, LEASE_MS_MIN, PROMOTION_MS_MAX},
+	PGC_SIGHUP, GUC_UNIT_MS, .int_var = &pgq_promotion_limit,
+	.min = LEASE_MS_MIN, .max = PROMOTION_MS_MAX},
 	{"quorum.priority", "Of two members with the same WAL, the one with the higher priority becomes leader.",
 		"A member with more WAL always wins, regardless of priority.",
-	PGC_SIGHUP, 0, NULL, &pgq_priority, NULL, 0, 255},
+	PGC_SIGHUP, 0, .int_var = &pgq_priority, .max = 255},
 	{"quorum.take_back_after", "Sets how long a preferred member must be healthy before leadership returns to it.",
 		"See \"pg_quorum set NAME --preferred\". Failback happens at most once in ten minutes.",
-	PGC_SIGHUP, GUC_UNIT_S, NULL, &pgq_take_back_after, NULL, 1, SECS_PER_DAY},
+	PGC_SIGHUP, GUC_UNIT_S, .int_var = &pgq_take_back_after, .min = 1, .max = SECS_PER_DAY},
 	{"quorum.automatic_failover", "Elects another leader automatically when the leader fails.",
 		"When off, the cluster waits for the last leader or for \"pg_quorum failover\".",
-	PGC_SIGHUP, 0, NULL, NULL, &pgq_automatic_failover, 0, 0},
+	PGC_SIGHUP, 0, .bool_var = &pgq_automatic_failover},
 	{"quorum.death_proof", "Treats the leader as dead when both of its ports refuse connections.",
 		"If a firewall refuses them for a running leader, two leaders then serve at once.",
-	PGC_SIGHUP, 0, NULL, NULL, &pgq_death_proof, 0, 0},
+	PGC_SIGHUP, 0, .bool_var = &pgq_death_proof},
 	{"quorum.optimize_recovery", "Replays rapid commits in batches, and shortens promotions.",
 		"Affects only performance.",
-	PGC_SIGHUP, 0, NULL, NULL, &pgq_optimize_recovery, 0, 0},
+	PGC_SIGHUP, 0, .bool_var = &pgq_optimize_recovery},
 	{"quorum.allow_local_commit", "Allows sessions to commit without a quorum by setting "
 								  "synchronous_commit to local or off.",
 		"When off, no commit is acknowledged before a quorum of the voters has flushed it.",
-	PGC_SIGHUP, 0, NULL, NULL, &pgq_allow_local_commit, 0, 0},
+	PGC_SIGHUP, 0, .bool_var = &pgq_allow_local_commit},
 	{"quorum.strict", "Makes every commit wait for another member with data.",
 		"Relevant with a witness: when on, writes wait until the failed data member is back.",
-	PGC_SIGHUP, 0, NULL, NULL, &pgq_strict, 0, 0},
+	PGC_SIGHUP, 0, .bool_var = &pgq_strict},
 	{"quorum.auto_rewind", "Rewinds this server automatically if it has WAL that the leader does not have.",
 		"Uses pg_rewind during a restart in place. When off, the member waits for an operator.",
-	PGC_SIGHUP, 0, NULL, NULL, &pgq_auto_rewind, 0, 0},
+	PGC_SIGHUP, 0, .bool_var = &pgq_auto_rewind},
 	{"quorum.min_free_space", "Sets the free disk space for WAL and data below which the leader "
 							  "hands over leadership.",
 		"The leader hands over only to a member with more free space. 0 disables this.",
-	PGC_SIGHUP, GUC_UNIT_MB, NULL, &pgq_min_free_space, NULL, 0, INT_MAX / 2},
+	PGC_SIGHUP, GUC_UNIT_MB, .int_var = &pgq_min_free_space, .max = INT_MAX / 2},
 	{"quorum.auto_clone", "Copies all data from the leader if a rewind is not possible.",
 		"Uses pg_basebackup. When off, a server does not start after an incomplete rewind.",
-	PGC_SIGHUP, 0, NULL, NULL, &pgq_auto_clone, 0, 0},
+	PGC_SIGHUP, 0, .bool_var = &pgq_auto_clone},
 	{"quorum.rollback_keep_size", "Sets how much of the WAL that rewinds have discarded is retained.",
 		"The oldest WAL is deleted first. The WAL of the latest rewind is retained regardless of "
 		"its size. 0 retains nothing.",
-	PGC_SIGHUP, GUC_UNIT_MB, NULL, &pgq_rollback_keep_size, NULL, 0, INT_MAX},
+	PGC_SIGHUP, GUC_UNIT_MB, .int_var = &pgq_rollback_keep_size, .max = INT_MAX},
 	{"quorum.rollback_keep_age", "Sets how long the WAL that a rewind has discarded is retained.",
 		"0 retains the WAL until quorum.rollback_keep_size is reached.",
-	PGC_SIGHUP, GUC_UNIT_MIN, NULL, &pgq_rollback_keep_age, NULL, 0, INT_MAX / 60},
+	PGC_SIGHUP, GUC_UNIT_MIN, .int_var = &pgq_rollback_keep_age, .max = INT_MAX / 60},
 	{"quorum.keep_slots", "Lists physical replication slots that are preserved across leader changes.",
 		"For slots on the leader that other programs use, such as backup tools. Every member "
 		"maintains a copy of them.",
-	PGC_SIGHUP, GUC_LIST_INPUT, &pgq_keep_slots, NULL, NULL, 0, 0},
+	PGC_SIGHUP, GUC_LIST_INPUT, .string_var = &pgq_keep_slots, .check = check_keep_slots},
 	{"quorum.keep_logical_slots", "Preserves logical replication slots across leader changes.",
 		"On PostgreSQL 17 and later, when off, only slots created with failover = true are preserved.",
-	PGC_SIGHUP, 0, NULL, NULL, &pgq_keep_logical_slots, 0, 0},
+	PGC_SIGHUP, 0, .bool_var = &pgq_keep_logical_slots},
 	{"quorum.restore_command", "Sets the command that fetches a file from the WAL archive.",
 		"As in restore_command, %f is the file name and %p the destination path. If empty, the "
 		"archive is not verified, and a member that was down for too long is cloned.",
-	PGC_SIGHUP, 0, &pgq_restore_command, NULL, NULL, 0, 0},
+	PGC_SIGHUP, 0, .string_var = &pgq_restore_command},
 	{"quorum.backup_max_age", "Sets the age of the last base backup at which quorum.check() warns.",
 		"Applies if archive_mode is on. 0 disables the warning, for backups that PostgreSQL does not see.",
-	PGC_SIGHUP, GUC_UNIT_S, NULL, &pgq_backup_max_age, NULL, 0, INT_MAX},
+	PGC_SIGHUP, GUC_UNIT_S, .int_var = &pgq_backup_max_age, .max = INT_MAX},
 	{"quorum.clone_command", "Restores a base backup when this member needs a new copy of the data.",
 		"%p is an empty target directory, %d a target directory with the old data for a delta restore. If the command is empty or fails, pg_basebackup makes the copy.",
-	PGC_SIGHUP, GUC_SUPERUSER_ONLY, &pgq_clone_command, NULL, NULL, 0, 0},
+	PGC_SIGHUP, GUC_SUPERUSER_ONLY, .string_var = &pgq_clone_command},
 	{"quorum.replay_delay", "Sets the delay with which a learner replays WAL, making it a delayed standby.",
 		"WAL is still received immediately. Data dropped or deleted within the delay can be "
 		"recovered from this member. 0 disables the delay.",
-	PGC_POSTMASTER, GUC_UNIT_S, NULL, &pgq_replay_delay, NULL, 0, 24 * 24 * 3600},
+	PGC_POSTMASTER, GUC_UNIT_S, .int_var = &pgq_replay_delay, .max = 24 * 24 * 3600},
 	{"quorum.http_address", "Sets the HTTP addresses for load balancers, health checks and monitoring.",
 		"A comma-separated list of host:port, where * means all addresses of this host. An empty "
 		"string disables HTTP.",
-	PGC_SIGHUP, 0, &pgq_http_address, NULL, NULL, 0, 0},
+	PGC_SIGHUP, 0, .string_var = &pgq_http_address, .check = check_http_address},
 	{"quorum.serve_reads", "Makes this member available to clients that request a standby.",
 		"Affects quorum.connect_to = standby and the HTTP health checks for standbys.",
-	PGC_SIGHUP, 0, NULL, NULL, &pgq_serve_reads, 0, 0},
+	PGC_SIGHUP, 0, .bool_var = &pgq_serve_reads},
 	{"quorum.allow_drills", "Lets quorum.drill() kill, freeze or demote this server.",
 		"For servers on which failovers are rehearsed.",
-	PGC_SIGHUP, 0, NULL, NULL, &pgq_allow_drills, 0, 0},
+	PGC_SIGHUP, 0, .bool_var = &pgq_allow_drills},
 };
 
 /* Called in every process during each reload. */
@@ -200,10 +205,8 @@ pgq_guc_init(void (*on_reload) (void))
 
 		if (s->string_var != NULL)
 			DefineCustomStringVariable(s->name, s->short_desc, s->long_desc, s->string_var,
-									   *s->string_var, s->context, s->flags, check_hook_for(s),
-									   assign_hook_for(s),
-									   s->string_var == &pgq_lease_setting ? show_lease_duration :
-									   NULL);
+									   *s->string_var, s->context, s->flags, s->check, s->assign,
+									   s->show);
 		else if (s->int_var != NULL)
 			DefineCustomIntVariable(s->name, s->short_desc, s->long_desc, s->int_var, *s->int_var,
 									s->min, s->max, s->context, s->flags, NULL, NULL, NULL);
@@ -214,19 +217,6 @@ pgq_guc_init(void (*on_reload) (void))
 	MarkGUCPrefixReserved("quorum");
 }
 
-/* Return the check hook for a string setting, or NULL if it has none. */
-static GucStringCheckHook
-check_hook_for(const Setting *setting)
-{
-	if (setting->string_var == &pgq_conninfo)
-		return pgq_conninfo_check_hook;
-	if (setting->string_var == &pgq_http_address)
-		return check_http_address;
-	if (setting->string_var == &pgq_lease_setting)
-		return check_lease_duration;
-	return setting->string_var == &pgq_keep_slots ? check_keep_slots : NULL;
-}
-
 /* This is called during each reload, even if the value stays the same. */
 static void
 assign_conninfo(const char *value, void *extra)
@@ -235,15 +225,6 @@ assign_conninfo(const char *value, void *extra)
 		return;
 	reload_callback();
 	pgq_guc_override_settings_after_bootstrap();
-}
-
-/* Return the assign hook for a string setting, or NULL if it has none. */
-static GucStringAssignHook
-assign_hook_for(const Setting *setting)
-{
-	if (setting->string_var == &pgq_conninfo)
-		return assign_conninfo;
-	return setting->string_var == &pgq_lease_setting ? assign_lease_duration : NULL;
 }
 
 /* True if this process has, or has inherited, the overrides of a member. */
