@@ -283,7 +283,7 @@ build_target_conninfo(const PgqProxyTarget *target, const char *options, int pas
 															 * and handles only TLS */
 	pgq_conninfo_add(&conninfo, "tcp_user_timeout", "0");	/* proxy_peer_loss.c detects a lost host
 															 * instead */
-	if (!pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "keepalives_count",
+	if (!pgq_conninfo_get_value(pgq_conninfo, "keepalives_count",
 								configured, sizeof(configured)))
 		pgq_conninfo_add(&conninfo, "keepalives_count", psprintf("%d", pgq_proxy_keepalive_count()));
 	pgq_proxy_derive_role_passwords(&passwords);

@@ -74,9 +74,9 @@ pgq_proxy_derive_role_passwords(PgqPasswords *passwords)
 	char		user[PGQ_CONNINFO_VALUE_SIZE];
 	char		password[PGQ_PASSWORD_SIZE];
 
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
+	pgq_conninfo_get_value(pgq_conninfo, "user", user, sizeof(user));
 	(void) pgq_passfile_try_read_role_passwords(user, passwords);
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "password", password, sizeof(password));
+	pgq_conninfo_get_value(pgq_conninfo, "password", password, sizeof(password));
 	if (password[0] != '\0')
 	{
 		strlcpy(passwords->text[0], password, sizeof(passwords->text[0]));

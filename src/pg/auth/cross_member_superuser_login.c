@@ -190,7 +190,7 @@ pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 
 	if (proof == NULL || !pgq_is_member())
 		return;
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	pgq_conninfo_get_value(pgq_conninfo, "user", role, sizeof(role));
 	reason = strcmp(port->user_name, role) != 0 ?
 		"Only the replication role in quorum.conninfo can log in on behalf of a superuser." :
 		pgq_proof_of_owner(proof + strlen(PROOF_SETTING "="), &id);

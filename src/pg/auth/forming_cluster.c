@@ -154,7 +154,7 @@ pgq_reject_client_while_forming(const char *user_name)
 	reject_client_while_restoring(user_name);
 	if (!pgq_cluster_is_forming())
 		return;
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	pgq_conninfo_get_value(pgq_conninfo, "user", role, sizeof(role));
 	if (access(PGQ_CREATING_MARKER_DIR, F_OK) == 0 ? ListenAddresses[0] == '\0' :
 		strcmp(user_name, role) == 0)
 		return;

@@ -146,7 +146,7 @@ is_working_replication_role(Oid role, char *user, size_t size)
 
 	if (!pgq_is_member())
 		return false;
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, size);
+	pgq_conninfo_get_value(pgq_conninfo, "user", user, size);
 	before = SearchSysCache1(AUTHOID, ObjectIdGetDatum(role));
 	was_usable = HeapTupleIsValid(before) && role_can_stream(before, user);
 	if (HeapTupleIsValid(before))

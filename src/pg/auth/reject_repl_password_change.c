@@ -127,7 +127,7 @@ pgq_reject_mismatched_replication_password(const char *role, const char *new_pas
 	char		source[MAXPGPATH + 16];
 	const char *detail;
 
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
+	pgq_conninfo_get_value(pgq_conninfo, "user", user, sizeof(user));
 	if (!pgq_is_member() || strcmp(user, role) != 0 ||
 		!pgq_find_configured_password(role, configured, source))
 		return;
@@ -169,7 +169,7 @@ pgq_reject_stale_password_on_delayed_standby(struct Port *port)
 		(port->hba->auth_method != uaSCRAM && port->hba->auth_method != uaMD5 &&
 		 port->hba->auth_method != uaPassword))
 		return;
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
+	pgq_conninfo_get_value(pgq_conninfo, "user", user, sizeof(user));
 	if (strcmp(port->user_name, user) != 0)
 		return;
 	pgq_passfile_read_role_passwords(user, &configured);
@@ -203,7 +203,7 @@ pgq_repl_password_differs_from_catalog(char *role, char *source)
 	char	   *stored;
 	PgqPasswords passwords;
 
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, PGQ_CONNINFO_VALUE_SIZE);
+	pgq_conninfo_get_value(pgq_conninfo, "user", role, PGQ_CONNINFO_VALUE_SIZE);
 
 	/* An unreadable file must not end the other checks; the connection probe reports it. */
 	if (role[0] == '\0' || !pgq_passfile_try_read_role_passwords(role, &passwords) ||

@@ -160,7 +160,7 @@ void
 pgq_conninfo_build_start(PgqConninfo *builder, PgqConninfoSecrets *secrets)
 {
 	static const char *const omitted[] = {"options", "passfile", NULL};
-	const char *text = pgq_conninfo ? pgq_conninfo : "";
+	const char *text = pgq_conninfo;
 	char		passfile[PGQ_CONNINFO_VALUE_SIZE];
 	const char *error;
 	const char *hint;
@@ -190,7 +190,7 @@ pgq_conninfo_build_finish(PgqConninfo *builder, const char *settings)
 
 	if (builder->error != NULL)
 		return false;
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "options", own, sizeof(own));
+	pgq_conninfo_get_value(pgq_conninfo, "options", own, sizeof(own));
 	length = strlen(own);
 	while (escapes < length && own[length - 1 - escapes] == '\\')
 		escapes++;

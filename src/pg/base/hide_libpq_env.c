@@ -25,7 +25,7 @@ pgq_environment_hide_libpq_vars(void)
 	libpq_env_hide();
 
 	/* These locate the service file, so keep them if quorum.conninfo names a service. */
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "service", service, sizeof(service));
+	pgq_conninfo_get_value(pgq_conninfo, "service", service, sizeof(service));
 	if (service[0] == '\0')
 	{
 		libpq_env_hide_variable("PGSERVICEFILE");

@@ -49,7 +49,7 @@ pgq_passfile_try_read_role_passwords(const char *role, PgqPasswords *passwords)
 	bool		complete;
 
 	memset(passwords, 0, sizeof(*passwords));
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "passfile", passwords->path,
+	pgq_conninfo_get_value(pgq_conninfo, "passfile", passwords->path,
 						   sizeof(passwords->path));
 	file = passwords->path[0] != '\0' ? AllocateFile(passwords->path, "r") : NULL;
 	while (file != NULL && fgets(line, sizeof(line), file) != NULL)
@@ -92,7 +92,7 @@ pgq_passfile_fix_permissions(void)
 	char		path[MAXPGPATH];
 	struct stat status;
 
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "passfile", path, sizeof(path));
+	pgq_conninfo_get_value(pgq_conninfo, "passfile", path, sizeof(path));
 	if (path[0] == '\0' || stat(path, &status) != 0 || !S_ISREG(status.st_mode) ||
 		status.st_uid != geteuid() || (status.st_mode & S_IRWXG) == 0 ||
 		(status.st_mode & S_IRWXO) != 0 || chmod(path, status.st_mode & S_IRWXU) != 0)
@@ -235,7 +235,7 @@ pgq_passfile_swap_on_auth_error(const char *error)
 	char		role[PGQ_CONNINFO_VALUE_SIZE];
 	bool		changed;
 
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	pgq_conninfo_get_value(pgq_conninfo, "user", role, sizeof(role));
 	if (!error_mentions_role(error, role))
 		return false;
 	if (!pgq_passfile_try_read_role_passwords(role, &passwords) || passwords.count < 2)

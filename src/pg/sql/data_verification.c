@@ -335,7 +335,7 @@ is_trusted_caller(void)
 {
 	char		role[PGQ_CONNINFO_VALUE_SIZE];
 
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+	pgq_conninfo_get_value(pgq_conninfo, "user", role, sizeof(role));
 	return superuser() || strcmp(GetUserNameFromId(GetUserId(), false), role) == 0;
 }
 

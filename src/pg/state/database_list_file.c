@@ -59,7 +59,7 @@ pgq_database_list_load_candidates(PgqDatabaseList *databases, const char *prefer
 
 	databases->count = 0;
 	add_database_name(databases, preferred);
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "dbname", configured, sizeof(configured));
+	pgq_conninfo_get_value(pgq_conninfo, "dbname", configured, sizeof(configured));
 	add_database_name(databases, configured);
 	(void) pgq_file_read(DATABASE_LIST_FILE, saved, DATABASE_LIST_FILE_SIZE);
 	for (char *name = strtok_r(saved, "\n", &rest); name; name = strtok_r(NULL, "\n", &rest))
@@ -113,10 +113,10 @@ pgq_database_is_meant_for_members(HeapTuple tuple)
 	Oid			role;
 	bool		is_granted;
 
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "dbname", value, sizeof(value));
+	pgq_conninfo_get_value(pgq_conninfo, "dbname", value, sizeof(value));
 	if (strcmp(value, NameStr(((Form_pg_database) GETSTRUCT(tuple))->datname)) == 0)
 		return true;
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", value, sizeof(value));
+	pgq_conninfo_get_value(pgq_conninfo, "user", value, sizeof(value));
 	role = get_role_oid(value, true);
 	if (!OidIsValid(role) || superuser_arg(role))
 		return false;
@@ -145,7 +145,7 @@ pgq_database_list_save(void)
 	current.count = 0;
 	StartTransactionCommand();
 	(void) GetTransactionSnapshot();
-	pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", user, sizeof(user));
+	pgq_conninfo_get_value(pgq_conninfo, "user", user, sizeof(user));
 	role = get_role_oid(user, true);
 	catalog = table_open(DatabaseRelationId, AccessShareLock);
 	for (DatabaseRank rank = RANK_GRANTED; rank <= RANK_OTHER; rank++)

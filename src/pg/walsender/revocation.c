@@ -102,7 +102,7 @@ pgq_revocation_track_login(const Port *port, const char *proxy_role)
 	TransactionId checked;
 
 	if (method == uaSCRAM || method == uaMD5 || method == uaPassword)
-		pgq_conninfo_get_value(pgq_conninfo ? pgq_conninfo : "", "user", role, sizeof(role));
+		pgq_conninfo_get_value(pgq_conninfo, "user", role, sizeof(role));
 	if (strcmp(port->user_name, role) != 0 && strcmp(port->user_name, proxy_role) != 0)
 		return;
 	(void) pgq_revocation_track_session(QUORUM_NO_NODE);
