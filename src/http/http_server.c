@@ -19,9 +19,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#ifdef __linux__
 #include <sys/prctl.h>
-#endif
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
@@ -414,9 +412,7 @@ http_server_setup_signals(void)
 	(void) signal(SIGCHLD, SIG_DFL);
 	(void) sigemptyset(&none);
 	(void) sigprocmask(SIG_SETMASK, &none, NULL);
-#ifdef __linux__
 	(void) prctl(PR_SET_PDEATHSIG, SIGTERM);
-#endif
 }
 
 /* ---- event loop ---- */

@@ -196,15 +196,6 @@ on_receiver_exit(int code, Datum arg)
 	pgq_shmem_wake_worker();
 }
 
-/* Publish in shared memory why this standby is not streaming. */
-static void
-set_stream_reason(const char *reason)
-{
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	strlcpy(pgq_shared->stream.reason, reason, QUORUM_REASON_SIZE);
-	SpinLockRelease(&pgq_shared->stream_mutex);
-}
-
 /*
  * Handle a WAL segment that neither a member nor the archive has, then sleep before the next
  * attempt.
@@ -221,7 +212,7 @@ handle_unavailable_wal(void)
 		wal_missing_since = pgq_now_mono();
 	if (pg_atomic_read_u64(&pgq_delayed->stop_lsn) != 0 ||
 		pgq_now_mono() - wal_missing_since < pgq_replay_delay * UINT64CONST(1000000))
-		set_stream_reason("no member has the next WAL segment: will be cloned when quorum.replay_delay has passed");
+		pgq_shmem_set_stream_reason("no member has the next WAL segment: will be cloned when quorum.replay_delay has passed");
 	else
 		pgq_follow_fall_back_on_missing_wal();
 	for (int i = 0; i < Min(MISSING_WAL_RETRY_S, pgq_replay_delay); i++)
@@ -240,7 +231,7 @@ try_fetch_removed_wal(void)
 	XLogSegNo	next;
 
 	XLByteToSeg(stream.flushed, from, wal_segment_size);
-	set_stream_reason("the leader has removed the next WAL segment: searching other sources");
+	pgq_shmem_set_stream_reason("the leader has removed the next WAL segment: searching other sources");
 	next = fetch_missing_wal(&stream.history, stream.term, from);
 	if (next == from)
 		return pgq_follow_stop_reason(stream.term) != NULL;

@@ -145,16 +145,6 @@ pgq_delayed_enable_at_boot_if_configured(void)
 
 /* ---- Delay of the next commit ---- */
 
-/* Return the start of the record that follows one ending at "end", skipping a page header. */
-static XLogRecPtr
-next_record_start(XLogRecPtr end)
-{
-	if (end % XLOG_BLCKSZ != 0)
-		return end;
-	return end + (XLogSegmentOffset(end, wal_segment_size) == 0 ? SizeOfXLogLongPHD :
-				  SizeOfXLogShortPHD);
-}
-
 /*
  * Return the LSN at which quorum.stop_replay() wants replay to stop, or InvalidXLogRecPtr if there
  * is none.
@@ -445,7 +435,7 @@ pgq_delayed_record_progress_after_redo(XLogReaderState *record)
 
 	if (committed)
 		pg_atomic_write_u64(&pgq_delayed->last_commit_time, (uint64) ended);
-	next_record_lsn = next_record_start(record->EndRecPtr);
+	next_record_lsn = pgq_wal_skip_page_header(record->EndRecPtr);
 	pgq_delayed_note_restartpoint_candidate(record);
 	update_min_apply_delay();
 }
@@ -477,7 +467,7 @@ pgq_delayed_is_at_stop_point(void)
 	XLogRecPtr	stop_lsn = pg_atomic_read_u64(&pgq_delayed->stop_lsn);
 
 	return stop_lsn != InvalidXLogRecPtr &&
-		(next_record_start(GetXLogReplayRecPtr(NULL)) >= stop_lsn ||
+		(pgq_wal_skip_page_header(GetXLogReplayRecPtr(NULL)) >= stop_lsn ||
 		 pg_atomic_read_u64(&pgq_delayed->waiting_lsn) >= stop_lsn);
 }
 

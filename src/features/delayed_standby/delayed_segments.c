@@ -129,12 +129,10 @@ static void
 zero_segment_after(TimeLineID tli, XLogRecPtr end)
 {
 	char		path[MAXPGPATH];
-	XLogSegNo	segno;
 	int			fd;
 	off_t		offset = XLogSegmentOffset(end, wal_segment_size);
 
-	XLByteToSeg(end, segno, wal_segment_size);
-	XLogFilePath(path, tli, segno, wal_segment_size);
+	XLogFilePath(path, tli, end / wal_segment_size, wal_segment_size);
 	fd = pgq_file_open_if_exists(path, O_RDWR);
 	if (fd < 0)
 		return;

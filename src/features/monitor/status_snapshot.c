@@ -74,6 +74,7 @@ static void
 collect_standby_status(HttpPostgresStatus *server, const QuorumView *view)
 {
 	TimestampTz replayed_at = GetLatestXTime();
+	PgqStreamReport stream = pgq_shmem_get_stream();
 	TimeLineID	tli = 0;
 
 	server->replayed = GetXLogReplayRecPtr(&tli);
@@ -82,9 +83,7 @@ collect_standby_status(HttpPostgresStatus *server, const QuorumView *view)
 	server->flushed = server->received;
 	server->replayed_at = replayed_at != 0 ? TO_UNIX_US(replayed_at) : 0;
 	server->replay_paused = GetRecoveryPauseState() == RECOVERY_PAUSED;
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	server->counts_for_quorum = pgq_stream_is_acking_term(&pgq_shared->stream, view->term);
-	SpinLockRelease(&pgq_shared->stream_mutex);
+	server->counts_for_quorum = pgq_stream_is_acking_term(&stream, view->term);
 	SpinLockAcquire(&WalRcv->mutex);
 	server->streams = WalRcv->pid != 0 && WalRcv->walRcvState == WALRCV_STREAMING;
 	SpinLockRelease(&WalRcv->mutex);
@@ -95,9 +94,7 @@ collect_standby_status(HttpPostgresStatus *server, const QuorumView *view)
 	 */
 	if (pgq_is_member())
 	{
-		SpinLockAcquire(&pgq_shared->stream_mutex);
-		server->streams = pgq_shared->stream.connected;
-		SpinLockRelease(&pgq_shared->stream_mutex);
+		server->streams = stream.connected;
 		server->unreachable = some_voter_cannot_connect();
 	}
 }
@@ -179,27 +176,6 @@ find_walsender_state(pid_t pid)
 	return NULL;
 }
 
-/*
- * Return the PID of the process that is using the member's replication slot, or 0 if the slot is
- * inactive or missing.
- */
-static pid_t
-slot_active_pid(QuorumNodeId id)
-{
-	char		name[NAMEDATALEN];
-	ReplicationSlot *slot;
-	pid_t		pid = 0;
-
-	pgq_slot_name_for_node(id, name);
-	slot = SearchNamedReplicationSlot(name, true);
-	if (slot == NULL)
-		return 0;
-	SpinLockAcquire(&slot->mutex);
-	pid = slot->in_use ? pgq_slot_active_pid(slot) : 0;
-	SpinLockRelease(&slot->mutex);
-	return pid;
-}
-
 /* Fill in the slot, streaming and lag statistics of one member. */
 static void
 collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *member,
@@ -220,7 +196,7 @@ collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *membe
 
 		/* A stalled walsender keeps its state after the member has given up the stream. */
 		if (!member->heard || member->read_obstacle != QUORUM_READS_NOT_STREAMING)
-			to->walsender_state = find_walsender_state(slot_active_pid(member->member.id));
+			to->walsender_state = find_walsender_state(pgq_slots_owner(member->member.id));
 	}
 	to->needs_wal = !member->is_self && !snapshot->server.recovery && snapshot->view.gate_open;
 	to->lag = pgq_lag_of_member(&snapshot->view, member);

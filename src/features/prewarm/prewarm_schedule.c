@@ -272,15 +272,8 @@ pgq_prewarm_level_to_percent(uint8 level)
 static const QuorumMemberView *
 find_successor(const QuorumView *view, const char *name)
 {
-	for (int i = 0; i < view->member_count; i++)
-	{
-		const QuorumMemberView *member = &view->members[i];
-
-		if (name[0] != '\0' ? strcmp(member->member.name, name) == 0 :
-			member->member.id == view->outlook.heir)
-			return member;
-	}
-	return NULL;
+	return name[0] != '\0' ? quorum_view_find_name(view, name) :
+		quorum_view_find(view, view->outlook.heir);
 }
 
 /*

@@ -51,6 +51,7 @@
 #include "core/quorum_members.h"
 #include "features/settings/settings.h"
 #include "proxy.h"
+#include "stream/follow_leader.h"
 #include "walsender/revocation.h"
 
 #define CHALLENGE_SIZE	32
@@ -363,21 +364,18 @@ assume_client_identity(Port *port, PgqTicket *ticket)
 static void
 log_forwarded_session(const Port *port, const PgqTicket *ticket, const char *proxy_address)
 {
-	static QuorumView view;
 	const char *log_connections = GetConfigOption("log_connections", false, false);
 	const char *host = ticket->field[PGQ_TICKET_HOST];
-	const QuorumMemberView *proxy;
+	QuorumNodeId proxy = (QuorumNodeId) strtoul(ticket->field[PGQ_TICKET_FROM], NULL, 10);
 
 	if (log_connections[0] == '\0' || strcmp(log_connections, "off") == 0)
 		return;
-	proxy = !pgq_shmem_copy_view(&view) ? NULL :
-		quorum_view_find(&view, (QuorumNodeId) strtoul(ticket->field[PGQ_TICKET_FROM], NULL, 10));
 	ereport(LOG,
 			(errmsg("quorum: accepted a session forwarded by the member at %s: user=%s database=%s "
 					"host=%s port=%s member=%s",
 					proxy_address, port->user_name, port->database_name,
 					host[0] != '\0' ? host : "[local]", ticket->field[PGQ_TICKET_PORT],
-					proxy != NULL ? proxy->member.name : "?")));
+					pgq_follow_member_name(proxy))));
 }
 
 /*

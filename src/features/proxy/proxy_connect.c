@@ -169,22 +169,6 @@ pgq_proxy_leader_unreachable_reason(void)
 }
 
 /*
- * Return the leader that this member currently knows, or QUORUM_NO_NODE.  A session that waits for
- * the leader must check this whenever its latch is set: a leader that hangs or has lost its host
- * never closes the connection.
- */
-QuorumNodeId
-pgq_proxy_current_leader(void)
-{
-	QuorumNodeId leader;
-
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	leader = pgq_shared->view.leader;
-	LWLockRelease(pgq_shared->lock);
-	return leader;
-}
-
-/*
  * Return true if this server is about to restart.  A session must then stop waiting for its target,
  * because the restart is held up until every connecting client has a response (listener_drain.c).
  */
@@ -196,14 +180,18 @@ pgq_proxy_server_is_restarting(void)
 
 /* ---- Connecting ---- */
 
-/* Return true if the connection attempt should end early.  Called before each wait. */
+/*
+ * Return true if the connection attempt should end early.  Called before each wait.  A session that
+ * waits for the leader must check for a new one whenever its latch is set: a leader that hangs or
+ * has lost its host never closes the connection.
+ */
 static bool
 should_cancel_attempt(void)
 {
 	attempt.tcp_connected |= PQstatus(attempt.conn) != CONNECTION_STARTED;
 	return pgq_proxy_server_is_restarting() ||
 		(!attempt.tcp_connected && pgq_now_mono() > attempt.tcp_deadline) ||
-		(attempt.target->is_leader && pgq_proxy_current_leader() != attempt.target->member.id);
+		(attempt.target->is_leader && pgq_shmem_get_leader() != attempt.target->member.id);
 }
 
 /*
@@ -283,8 +271,7 @@ build_target_conninfo(const PgqProxyTarget *target, const char *options, int pas
 															 * and handles only TLS */
 	pgq_conninfo_add(&conninfo, "tcp_user_timeout", "0");	/* proxy_peer_loss.c detects a lost host
 															 * instead */
-	if (!pgq_conninfo_get_value(pgq_conninfo, "keepalives_count",
-								configured, sizeof(configured)))
+	if (!pgq_conninfo_get_value(pgq_conninfo, "keepalives_count", configured, sizeof(configured)))
 		pgq_conninfo_add(&conninfo, "keepalives_count", psprintf("%d", pgq_proxy_keepalive_count()));
 	pgq_proxy_derive_role_passwords(&passwords);
 	if (passwords.count > 0)

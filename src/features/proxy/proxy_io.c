@@ -24,10 +24,8 @@
 
 #include <signal.h>
 #include <sys/socket.h>
-#ifdef USE_OPENSSL
 #include <openssl/err.h>
 #include <openssl/ssl.h>
-#endif
 
 #include "access/xact.h"
 #include "access/xlog.h"
@@ -92,13 +90,23 @@ static volatile sig_atomic_t shutdown_requested = false;
 static struct sigaction previous_sigterm;
 static PgqProxyCancelKey cancel_key;	/* cancel key of the backend on the server */
 
-#ifdef USE_OPENSSL
 static SSL *tls = NULL;			/* TLS state of the server connection; NULL = no TLS */
-#endif
 
 static void process_proxy_interrupts(PGconn *conn);
 
 /* ---- Server I/O ---- */
+
+/* Convert the result of a read or write: the byte count, 0 to try again, or -1 on failure. */
+static int
+io_result(int n)
+{
+	if (n > 0)
+		return n;
+	if (tls == NULL)
+		return n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR) ? 0 : -1;
+	n = SSL_get_error(tls, n);
+	return n == SSL_ERROR_WANT_READ || n == SSL_ERROR_WANT_WRITE ? 0 : -1;
+}
 
 /*
  * Read from the server without blocking.  Returns the byte count, 0 if no data is available, or -1
@@ -107,23 +115,10 @@ static void process_proxy_interrupts(PGconn *conn);
 static int
 server_read(PGconn *conn, char *bytes, int size)
 {
-	int			n;
-
-#ifdef USE_OPENSSL
-	if (tls != NULL)
-	{
-		ERR_clear_error();
-		n = SSL_read(tls, bytes, size);
-		if (n > 0)
-			return n;
-		n = SSL_get_error(tls, n);
-		return n == SSL_ERROR_WANT_READ || n == SSL_ERROR_WANT_WRITE ? 0 : -1;
-	}
-#endif
-	n = (int) recv(PQsocket(conn), bytes, size, 0);
-	if (n > 0)
-		return n;
-	return n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR) ? 0 : -1;
+	if (tls == NULL)
+		return io_result((int) recv(PQsocket(conn), bytes, size, 0));
+	ERR_clear_error();
+	return io_result(SSL_read(tls, bytes, size));
 }
 
 /*
@@ -133,23 +128,10 @@ server_read(PGconn *conn, char *bytes, int size)
 static int
 server_write(PGconn *conn, const char *bytes, int size)
 {
-	int			n;
-
-#ifdef USE_OPENSSL
-	if (tls != NULL)
-	{
-		ERR_clear_error();
-		n = SSL_write(tls, bytes, size);
-		if (n > 0)
-			return n;
-		n = SSL_get_error(tls, n);
-		return n == SSL_ERROR_WANT_READ || n == SSL_ERROR_WANT_WRITE ? 0 : -1;
-	}
-#endif
-	n = (int) send(PQsocket(conn), bytes, size, MSG_NOSIGNAL);
-	if (n > 0)
-		return n;
-	return n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR) ? 0 : -1;
+	if (tls == NULL)
+		return io_result((int) send(PQsocket(conn), bytes, size, MSG_NOSIGNAL));
+	ERR_clear_error();
+	return io_result(SSL_write(tls, bytes, size));
 }
 
 /* ---- Client I/O ---- */
@@ -361,7 +343,7 @@ is_shutdown_error(const char *fields, uint32 size)
 static bool
 is_target_deposed(const PgqProxyTarget *target)
 {
-	QuorumNodeId leader = pgq_proxy_current_leader();
+	QuorumNodeId leader = pgq_shmem_get_leader();
 
 	return target->is_leader && leader != QUORUM_NO_NODE && leader != target->member.id;
 }
@@ -462,7 +444,7 @@ start_remote_session(const PgqProxyTarget *target, const char *ticket, StringInf
 
 		/* A standby can serve the session even if we cannot connect to the leader's port. */
 		if (pgq_proxy_leader_unreachable_reason() != NULL &&
-			(target->is_leader || pgq_proxy_current_leader() == QUORUM_NO_NODE))
+			(target->is_leader || pgq_shmem_get_leader() == QUORUM_NO_NODE))
 			return STARTUP_RETRY;
 	}
 	return state == STARTUP_INCOMPLETE ? STARTUP_RETRY : state;
@@ -756,9 +738,7 @@ pgq_proxy_send_ticket_and_relay(const PgqProxyTarget *target, const char *ticket
 	char		activity[256];
 	StartupResult state;
 
-#ifdef USE_OPENSSL
 	tls = PQsslStruct(conn, "OpenSSL");
-#endif
 	initStringInfo(&received);
 	initStringInfo(&response);
 	snprintf(activity, sizeof(activity), "quorum: session on %s:%u, process %d", target->member.host,

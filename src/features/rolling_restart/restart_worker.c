@@ -752,14 +752,11 @@ pgq_rolling_restart_main(Datum arg)
 static bool
 is_local_server_healthy(const QuorumView *view)
 {
-	bool		follows;
+	PgqStreamReport stream = pgq_shmem_get_stream();
 
 	if (view->role == QUORUM_ROLE_LEADER)
 		return view->gate_open;
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	follows = pgq_shared->stream.connected && pgq_shared->stream.acking_term == view->term;
-	SpinLockRelease(&pgq_shared->stream_mutex);
-	return follows;
+	return stream.connected && stream.acking_term == view->term;
 }
 
 /*

@@ -37,6 +37,7 @@
 #include "base/libpq_backend.h"
 #include "base/shmem.h"
 #include "core/quorum_members.h"
+#include "stream/follow_leader.h"
 #include "stream/proof.h"
 
 #define PROOF_SETTING			"quorum.owner_proof"
@@ -183,10 +184,8 @@ pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 	const char *proof = port->cmdline_options != NULL ?
 		strstr(port->cmdline_options, PROOF_SETTING "=") : NULL;
 	QuorumNodeId id = QUORUM_NO_NODE;
-	const QuorumMemberView *member;
 	char		role[PGQ_CONNINFO_VALUE_SIZE];
 	const char *reason;
-	static QuorumView view;
 
 	if (proof == NULL || !pgq_is_member())
 		return;
@@ -209,11 +208,10 @@ pgq_become_superuser_on_valid_owner_proof(struct Port *port)
 		RegisterXactCallback(set_superuser_role_at_startup, port->cmdline_options);
 		port->cmdline_options = NULL;
 	}
-	member = pgq_shmem_copy_view(&view) ? quorum_view_find(&view, id) : NULL;
 	ereport(LOG,
 			(errmsg("quorum: granted superuser access to a session of replication role \"%s\" on "
 					"behalf of a superuser of member \"%s\"",
-					role, member != NULL ? member->member.name : "?"),
+					role, pgq_follow_member_name(id)),
 			 delegating_role[0] != '\0' ?
 			 errdetail("The login was requested by role \"%s\" on that member. To make a "
 					   "cluster-wide change, a superuser on a standby logs in to the leader "

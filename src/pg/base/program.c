@@ -72,7 +72,6 @@ static bool is_suspect(const PgqProgramServer *server);
 static bool is_stuck(const PgqProgramServer *server, pid_t pid, uint64 *heard);
 static size_t give_lines(char *text, size_t length, PgqProgramLineCallback line, void *arg);
 static void look_around(pid_t pid);
-static bool shutdown_pending(void);
 static void end_holders(int lock);
 pg_noreturn static void end_server(pid_t pid);
 
@@ -441,7 +440,7 @@ look_around(pid_t pid)
 		(void) kill(-pid, SIGKILL);
 	if (try_until != 0 && !pgq_program_try_is_interruptible)
 		return;
-	if (shutdown_pending())
+	if (pgq_shutdown_is_pending())
 		end_server(pid);
 	if (MyProcPid == PostmasterPid)
 		pgq_notify_busy();
@@ -449,8 +448,9 @@ look_around(pid_t pid)
 		CHECK_FOR_INTERRUPTS();
 }
 
-static bool
-shutdown_pending(void)
+/* Return true if this process is to stop.  The postmaster must have blocked its signals. */
+bool
+pgq_shutdown_is_pending(void)
 {
 	sigset_t	pending;
 

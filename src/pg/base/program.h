@@ -111,6 +111,7 @@ extern void pgq_program_pause(int ms);
  */
 extern void pgq_program_hold_signals(void);
 extern void pgq_program_release_signals(void);
+extern bool pgq_shutdown_is_pending(void);
 
 /*
  * Lock a file to make sure that no program started by an earlier run of this server is still

@@ -201,17 +201,13 @@ prepare_log(void)
 	TimeLineID	tli = 0;
 	TimeLineID	redo_tli;
 	XLogRecPtr	redo;
-	bool		streaming;
 
 	now.lsn = GetXLogReplayRecPtr(&tli);
 	now.tli = pgq_walfiles_newest(true);
 	if (tli == now.tli)
 		return LOG_READY;
 
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	streaming = pgq_shared->stream.connected;
-	SpinLockRelease(&pgq_shared->stream_mutex);
-	if (streaming)
+	if (pgq_shmem_get_stream().connected)
 		return LOG_BEING_WRITTEN;
 	if (seen.tli == now.tli && seen.lsn == now.lsn)
 		return LOG_READY;

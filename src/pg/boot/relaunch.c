@@ -300,16 +300,6 @@ pgq_relaunch_forget_signal(int number)
 	(void) signal(number, SIG_DFL);
 }
 
-bool
-pgq_relaunch_is_to_stop(void)
-{
-	sigset_t	pending;
-
-	return sigpending(&pending) == 0 &&
-		(sigismember(&pending, SIGTERM) || sigismember(&pending, SIGINT) ||
-		 sigismember(&pending, SIGQUIT));
-}
-
 /*
  * They hold the old shared memory, which would keep the new server from starting, and
  * do not notice that their postmaster is gone, as its process is not.
@@ -389,18 +379,13 @@ pgq_relaunch(void)
 static void
 close_on_exec(void)
 {
-	DIR		   *dir = opendir("/proc/self/fd");
-	struct dirent *entry;
-
-	while (dir != NULL && (entry = readdir(dir)) != NULL)
+	foreach_readable_dir_entry(entry, "/proc/self/fd")
 	{
 		int			fd = atoi(entry->d_name);
 
 		if (fd > STDERR_FILENO)
 			(void) fcntl(fd, F_SETFD, FD_CLOEXEC);
 	}
-	if (dir != NULL)
-		closedir(dir);
 }
 
 /*

@@ -58,6 +58,7 @@
 #include "boot/boot.h"
 #include "broadcast.h"
 #include "commit/fence.h"
+#include "core/quorum_members.h"
 #include "feature_hooks.h"
 #include "net/forming_marker.h"
 #include "net/state.h"
@@ -248,17 +249,6 @@ pgq_broadcast_wal_log_and_apply_at_commit(XactEvent event)
 	}
 }
 
-static bool
-is_empty_or_member_name(const QuorumView *members, const char *name)
-{
-	for (int i = 0; i < members->member_count; i++)
-	{
-		if (strcmp(members->members[i].member.name, name) == 0)
-			return true;
-	}
-	return name[0] == '\0';
-}
-
 /*
  * Append each row of a query to "payload" as one configuration item.  If "members" is not NULL,
  * skip the rows for servers that it does not list as members.
@@ -275,7 +265,8 @@ append_query_rows(StringInfo payload, const char *query, const QuorumView *membe
 		PgqBroadcastItem item = {SPI_getvalue(row, columns, 1), SPI_getvalue(row, columns, 2),
 		SPI_getvalue(row, columns, 3), SPI_getvalue(row, columns, 4)};
 
-		if (members == NULL || is_empty_or_member_name(members, item.member))
+		if (members == NULL || item.member[0] == '\0' ||
+			quorum_view_find_name(members, item.member) != NULL)
 			pgq_broadcast_append_item(payload, &item);
 	}
 }

@@ -49,8 +49,7 @@ pgq_passfile_try_read_role_passwords(const char *role, PgqPasswords *passwords)
 	bool		complete;
 
 	memset(passwords, 0, sizeof(*passwords));
-	pgq_conninfo_get_value(pgq_conninfo, "passfile", passwords->path,
-						   sizeof(passwords->path));
+	pgq_conninfo_get_value(pgq_conninfo, "passfile", passwords->path, sizeof(passwords->path));
 	file = passwords->path[0] != '\0' ? AllocateFile(passwords->path, "r") : NULL;
 	while (file != NULL && fgets(line, sizeof(line), file) != NULL)
 	{

@@ -101,11 +101,7 @@ pgq_parking_possible(char *why)
 static bool
 is_wal_mixed(char *why)
 {
-	DIR		   *dir = opendir(XLOGDIR);
-	struct dirent *entry;
-	bool		mixed = false;
-
-	while (dir != NULL && !mixed && (entry = readdir(dir)) != NULL)
+	foreach_readable_dir_entry(entry, XLOGDIR)
 	{
 		char		path[MAXPGPATH];
 
@@ -113,14 +109,13 @@ is_wal_mixed(char *why)
 			strcmp(entry->d_name, "lost+found") == 0)
 			continue;
 		snprintf(path, sizeof(path), XLOGDIR "/%s", entry->d_name);
-		mixed = is_closed(path);
-		if (mixed)
-			snprintf(why, QUORUM_REASON_SIZE,
-					 "\"%.80s\" in its data directory belongs to another user: move it away", path);
+		if (!is_closed(path))
+			continue;
+		snprintf(why, QUORUM_REASON_SIZE,
+				 "\"%.80s\" in its data directory belongs to another user: move it away", path);
+		return true;
 	}
-	if (dir != NULL)
-		closedir(dir);
-	return mixed;
+	return false;
 }
 
 /* There is something in it that the server can neither read nor remove. */

@@ -93,18 +93,14 @@ read_fallback_file(FallbackFile *saved)
 	{
 		char	   *tab = strchr(line, '\t');
 		char	   *end = strchr(line, '\n');
-		ConfigVariable *setting;
 
 		if (end == NULL || end == line || tab == line)
 			continue;
 		*end = '\0';
 		if (tab != NULL)
 			*tab = '\0';
-		setting = palloc0(sizeof(ConfigVariable));
-		setting->name = pstrdup(line);
-		setting->value = tab != NULL ? pstrdup(tab + 1) : NULL;
-		setting->next = saved->saved_settings;
-		saved->saved_settings = setting;
+		saved->saved_settings = pgq_config_prepend(line, tab != NULL ? tab + 1 : NULL,
+												   saved->saved_settings);
 	}
 	failed = ferror(file);
 	FreeFile(file);

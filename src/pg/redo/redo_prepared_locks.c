@@ -16,6 +16,7 @@
 
 #include "redo.h"
 #include "shared/directory_scan.h"
+#include "wal/walread.h"
 
 #define TWOPHASE_DIR	"pg_twophase"
 
@@ -51,9 +52,10 @@ forget_transaction(TransactionId xid)
 void
 pgq_redo_prepared_track(XLogReaderState *record)
 {
-	uint8		info = XLogRecGetInfo(record);
+	uint8		operation = XLogRecGetInfo(record) & XLOG_XACT_OPMASK;
+	PgqXactRecord xact;
 
-	if ((info & XLOG_XACT_OPMASK) == XLOG_XACT_PREPARE)
+	if (operation == XLOG_XACT_PREPARE)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
 		PreparedState *state = palloc(sizeof(*state));
@@ -63,20 +65,9 @@ pgq_redo_prepared_track(XLogReaderState *record)
 		prepared = lappend(prepared, state);
 		MemoryContextSwitchTo(caller);
 	}
-	else if ((info & XLOG_XACT_OPMASK) == XLOG_XACT_COMMIT_PREPARED)
-	{
-		xl_xact_parsed_commit commit;
-
-		ParseCommitRecord(info, (xl_xact_commit *) XLogRecGetData(record), &commit);
-		forget_transaction(commit.twophase_xid);
-	}
-	else if ((info & XLOG_XACT_OPMASK) == XLOG_XACT_ABORT_PREPARED)
-	{
-		xl_xact_parsed_abort rollback;
-
-		ParseAbortRecord(info, (xl_xact_abort *) XLogRecGetData(record), &rollback);
-		forget_transaction(rollback.twophase_xid);
-	}
+	else if ((operation == XLOG_XACT_COMMIT_PREPARED || operation == XLOG_XACT_ABORT_PREPARED) &&
+			 pgq_wal_parse_xact_record(record, &xact))
+		forget_transaction(xact.xid);
 }
 
 /* Return an upper bound on the locks of all prepared transactions; 0 if there are none. */

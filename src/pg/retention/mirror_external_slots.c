@@ -222,8 +222,6 @@ sync_local_slot(const char *name, const LeaderSlot *remote)
 	bool		reserves_wal = remote->exists && !XLogRecPtrIsInvalid(remote->restart_lsn);
 	XLogRecPtr	wanted;
 	PgqWalSpace space;
-	XLogSegNo	current_segno;
-	XLogSegNo	wanted_segno;
 
 	if (local.in_use || (remote->exists && !remote->physical))
 		return;
@@ -254,9 +252,7 @@ sync_local_slot(const char *name, const LeaderSlot *remote)
 	 * lacks, it will need to restart from an earlier position.
 	 */
 	wanted = Min(remote->restart_lsn, GetRedoRecPtr());
-	XLByteToSeg(local.restart_lsn, current_segno, wal_segment_size);
-	XLByteToSeg(wanted, wanted_segno, wal_segment_size);
-	if (current_segno != wanted_segno)
+	if (local.restart_lsn / wal_segment_size != wanted / wal_segment_size)
 		set_slot_restart_lsn(name, wanted);
 }
 
@@ -264,20 +260,14 @@ static LocalSlot
 read_local_slot(const char *name)
 {
 	LocalSlot	local = {0};
-	ReplicationSlot *slot;
+	ReplicationSlot slot;
 
-	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
-	slot = SearchNamedReplicationSlot(name, false);
-	if (slot != NULL)
-	{
-		local.exists = true;
-		SpinLockAcquire(&slot->mutex);
-		local.in_use = !SlotIsPhysical(slot) || pgq_slot_active_pid(slot) != 0;
-		local.invalidated = pgq_slot_is_invalidated(slot);
-		local.restart_lsn = slot->data.restart_lsn;
-		SpinLockRelease(&slot->mutex);
-	}
-	LWLockRelease(ReplicationSlotControlLock);
+	if (!pgq_slots_copy(name, &slot))
+		return local;
+	local.exists = true;
+	local.in_use = !SlotIsPhysical(&slot) || pgq_slot_active_pid(&slot) != 0;
+	local.invalidated = pgq_slot_is_invalidated(&slot);
+	local.restart_lsn = slot.data.restart_lsn;
 	return local;
 }
 
@@ -290,7 +280,6 @@ static void
 set_slot_restart_lsn(const char *name, XLogRecPtr lsn)
 {
 	XLogSegNo	oldest;
-	XLogSegNo	segment;
 
 	pgq_slot_acquire_nowait(name);
 	pgq_slots_give_rows_free();
@@ -304,8 +293,7 @@ set_slot_restart_lsn(const char *name, XLogRecPtr lsn)
 		ReplicationSlotsComputeRequiredLSN();
 
 		oldest = pgq_oldest_available_segment();
-		XLByteToSeg(lsn, segment, wal_segment_size);
-		if (segment >= oldest)
+		if (lsn / wal_segment_size >= oldest)
 			break;
 		XLogSegNoOffsetToRecPtr(oldest, 0, wal_segment_size, lsn);
 	}

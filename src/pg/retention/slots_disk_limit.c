@@ -127,7 +127,6 @@ first_needed_segment(const RetainingSlot *oldest)
 	XLogRecPtr	needed = end - Min(end, (uint64) wal_keep_size_mb * MB);
 	XLogRecPtr	redo;
 	TimeLineID	tli;
-	XLogSegNo	first;
 
 	if (oldest->restart_lsn != InvalidXLogRecPtr)
 		needed = Min(needed, oldest->restart_lsn);
@@ -136,8 +135,7 @@ first_needed_segment(const RetainingSlot *oldest)
 		GetOldestRestartPoint(&redo, &tli);
 		needed = Min(needed, redo);
 	}
-	XLByteToSeg(needed, first, wal_segment_size);
-	return Min(first, first_unarchived_segno);
+	return Min(needed / wal_segment_size, first_unarchived_segno);
 }
 
 /*
@@ -220,10 +218,7 @@ is_discarding_futile(const PgqWalSpace *space)
 static bool
 archiver_needs_slot_wal(const RetainingSlot *retaining)
 {
-	XLogSegNo	segment;
-
-	XLByteToSeg(retaining->restart_lsn, segment, wal_segment_size);
-	return first_unarchived_segno <= segment;
+	return first_unarchived_segno <= retaining->restart_lsn / wal_segment_size;
 }
 
 /*
@@ -483,10 +478,9 @@ invalidate_slots_without_wal(void)
 	for (int i = 0; i < max_replication_slots; i++)
 	{
 		RetainingSlot oldest = find_oldest_slot();
-		XLogSegNo	segment;
 
-		XLByteToSeg(oldest.restart_lsn, segment, wal_segment_size);
-		if (oldest.restart_lsn == InvalidXLogRecPtr || segment >= first)
+		if (oldest.restart_lsn == InvalidXLogRecPtr ||
+			oldest.restart_lsn / wal_segment_size >= first)
 			break;
 		invalidate_slot(&oldest);
 		ereport(LOG,

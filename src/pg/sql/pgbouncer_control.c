@@ -24,6 +24,7 @@
 #include "utils/guc.h"
 
 #include "base/conninfo.h"
+#include "base/files.h"
 #include "base/program.h"
 #include "net/clock.h"
 #include "sql.h"
@@ -189,14 +190,10 @@ is_pause_helper(pid_t pid)
 	const char *first;
 	struct stat data_dir;
 	struct stat helper_cwd;
-	int			file;
 
 	snprintf(path, sizeof(path), "/proc/%d/cmdline", (int) pid);
-	file = open(path, O_RDONLY);
-	if (file < 0)
+	if (pgq_file_read(path, arguments, sizeof(arguments) - 1) < 0)
 		return false;
-	(void) !read(file, arguments, sizeof(arguments) - 2);
-	close(file);
 	first = arguments + strlen(arguments);
 	if (first - arguments < (int) strlen(PROGRAM) ||
 		strcmp(first - strlen(PROGRAM), PROGRAM) != 0 || strcmp(first + 1, SUBCOMMAND) != 0)

@@ -327,12 +327,12 @@ describe_unreadable_archive(QuorumReason *reason)
 static void
 describe_stream_failure(const QuorumView *view, QuorumReason *reason)
 {
-	SpinLockAcquire(&pgq_shared->stream_mutex);
+	PgqStreamReport stream = pgq_shmem_get_stream();
+
 	if (view->role != QUORUM_ROLE_LEADER &&
-		(pgq_shared->stream.diverged_term != 0 || pgq_shared->stream.wal_missing_term != 0 ||
-		 (view->leader != QUORUM_NO_NODE && !pgq_shared->stream.connected)))
-		pgq_stream_get_reason(&pgq_shared->stream, reason);
-	SpinLockRelease(&pgq_shared->stream_mutex);
+		(stream.diverged_term != 0 || stream.wal_missing_term != 0 ||
+		 (view->leader != QUORUM_NO_NODE && !stream.connected)))
+		pgq_stream_get_reason(&stream, reason);
 }
 
 /* Describe damage to this member's data, or else why other members could not follow it. */

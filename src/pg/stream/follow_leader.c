@@ -30,6 +30,7 @@
 #include "base/log_event_watch.h"
 #include "base/remote_query.h"
 #include "core/quorum_members.h"
+#include "core/quorum_walpos.h"
 #include "follow_leader.h"
 #include "preflight/preflight.h"
 #include "rejoin/rejoin.h"
@@ -345,8 +346,7 @@ pgq_follow_record_wal_end_unless_fenced(QuorumWalPos claim, QuorumTerm term)
 
 	SpinLockAcquire(&pgq_shared->stream_mutex);
 	fenced = pg_atomic_read_u64(&pgq_shared->fence_term) > term;
-	if (!fenced && (claim.tli > report->written.tli ||
-					(claim.tli == report->written.tli && claim.lsn > report->written.lsn)))
+	if (!fenced && quorum_walpos_compare(claim, report->written) > 0)
 		report->written = claim;
 	SpinLockRelease(&pgq_shared->stream_mutex);
 	return !fenced;
@@ -436,11 +436,8 @@ log_connect_failure_once(const char *reason, uint64 *failing_since)
 bool
 pgq_follow_id_is_leader_or_no_leader(QuorumNodeId id)
 {
-	QuorumNodeId leader;
+	QuorumNodeId leader = pgq_shmem_get_leader();
 
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	leader = pgq_shared->view.leader;
-	LWLockRelease(pgq_shared->lock);
 	return id == leader || leader == QUORUM_NO_NODE;
 }
 
@@ -502,15 +499,11 @@ static void
 on_hidden_wal_error(const char *message)
 {
 	TimeLineID	tli = 0;
-	TimeLineID	acked_tli;
 
 	if (!pgq_is_member() || GetXLogReplayRecPtr(&tli) == InvalidXLogRecPtr || tli == 0)
 		return;
 	pgq_backlog_stop_receiver();
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	acked_tli = pgq_shared->stream.acked_end.tli;
-	SpinLockRelease(&pgq_shared->stream_mutex);
-	if (acked_tli <= tli || pgq_logend_keep())
+	if (pgq_shmem_get_stream().acked_end.tli <= tli || pgq_logend_keep())
 		pgq_request_restart_discard_timelines(tli, "a newer timeline without records hides a part of the WAL");
 }
 

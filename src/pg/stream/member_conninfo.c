@@ -68,6 +68,22 @@ finish_conninfo(PgqConninfo *builder, const char *settings, char **error)
 	return conninfo;
 }
 
+/* Return a palloc'd connection string for the leader with one more keyword, or NULL on failure. */
+static char *
+conninfo_for_leader(const char *appname, const char *keyword, const char *value)
+{
+	static QuorumView view;
+	QuorumMember leader;
+	PgqConninfo *builder;
+	char	   *error;
+
+	if (!pgq_shmem_copy_view(&view) || !pgq_follow_find_leader(&view, &leader))
+		return NULL;
+	builder = start_member_conninfo(&leader, appname);
+	pgq_conninfo_add(builder, keyword, value);
+	return finish_conninfo(builder, "", &error);
+}
+
 /*
  * Return a palloc'd connection string for streaming WAL from the given member.  It contains a proof
  * of this member's identity that is valid for one connection only (rule K1).  On failure, returns
@@ -110,18 +126,10 @@ pgq_conninfo_for_wal_fetch(const QuorumMember *member, const char *appname, char
 char *
 pgq_conninfo_for_leader_database(const char *appname)
 {
-	static QuorumView view;
-	QuorumMember leader;
-	PgqConninfo *builder;
 	PgqDatabaseList databases;
-	char	   *error;
 
-	if (!pgq_shmem_copy_view(&view) || !pgq_follow_find_leader(&view, &leader))
-		return NULL;
-	builder = start_member_conninfo(&leader, appname);
 	pgq_database_list_load_candidates(&databases, "");
-	pgq_conninfo_add(builder, "dbname", databases.names[0]);
-	return finish_conninfo(builder, "", &error);
+	return conninfo_for_leader(appname, "dbname", databases.names[0]);
 }
 
 /*
@@ -164,14 +172,5 @@ pgq_conninfo_for_proxy(const QuorumMember *member, const char *database, const c
 char *
 pgq_conninfo_for_leader_replication(const char *appname)
 {
-	static QuorumView view;
-	QuorumMember leader;
-	PgqConninfo *builder;
-	char	   *error;
-
-	if (!pgq_shmem_copy_view(&view) || !pgq_follow_find_leader(&view, &leader))
-		return NULL;
-	builder = start_member_conninfo(&leader, appname);
-	pgq_conninfo_add(builder, "replication", "true");
-	return finish_conninfo(builder, "", &error);
+	return conninfo_for_leader(appname, "replication", "true");
 }

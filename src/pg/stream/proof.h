@@ -77,5 +77,6 @@ extern const char *pgq_proof_of_owner(const char *text, QuorumNodeId *member);
  * the array index of the last match; initialize it to 0.
  */
 extern bool pgq_proof_is_owner(QuorumNodeId id, pid_t pid, int *hint) pg_attribute_hot;
+extern bool pgq_proof_is_any_member(const QuorumView *view, pid_t pid);
 
 #endif							/* PGQ_PROOF_H */

@@ -55,6 +55,9 @@ extern XLogRecPtr pgq_slots_replayed(const QuorumView *view, const QuorumMemberV
 struct ReplicationSlot;
 extern pid_t pgq_member_slot_owner(struct ReplicationSlot *slot, const char *name);
 
+extern pid_t pgq_slots_owner(QuorumNodeId id);
+extern bool pgq_slots_copy(const char *name, struct ReplicationSlot *copy);
+
 /*
  * Clear xmin and catalog_xmin of MyReplicationSlot, so that it no longer holds back VACUUM.  Marks
  * the slot dirty but does not save it.

@@ -52,32 +52,23 @@ void
 pgq_slots_wal(const QuorumMemberView *member, PgqSlotWal *wal)
 {
 	char		name[NAMEDATALEN];
-	ReplicationSlot *slot;
-	bool		active = false;
-	bool		invalid = false;
+	ReplicationSlot slot;
+	bool		active;
 	XLogSegNo	needed = 0;
 	XLogRecPtr	end = pgq_wal_end_lsn();
 
 	memset(wal, 0, sizeof(*wal));
 	pgq_slot_name_for_node(member->member.id, name);
-	LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
-	slot = SearchNamedReplicationSlot(name, false);
-	if (slot != NULL)
-	{
-		SpinLockAcquire(&slot->mutex);
-		active = pgq_slot_active_pid(slot) != 0;
-		invalid = pgq_slot_is_invalidated(slot);
-		wal->from = slot->data.restart_lsn;
-		SpinLockRelease(&slot->mutex);
-	}
-	LWLockRelease(ReplicationSlotControlLock);
-	if (slot == NULL)
+	if (!pgq_slots_copy(name, &slot))
 		return;
+	active = pgq_slot_active_pid(&slot) != 0;
+	wal->from = slot.data.restart_lsn;
 
 	/* where it would begin to stream: the slot of one that has come back is a new one */
 	if (member->heard && !active && member->position.tli != 0 && !member->diverged)
 		XLByteToSeg(member->position.lsn, needed, wal_segment_size);
-	if ((invalid && !active) || (needed > 0 && needed <= XLogGetLastRemovedSegno()))
+	if ((pgq_slot_is_invalidated(&slot) && !active) ||
+		(needed > 0 && needed <= XLogGetLastRemovedSegno()))
 	{
 		wal->state = PGQ_WAL_LOST;
 		return;

@@ -17,6 +17,7 @@
 #include "miscadmin.h"
 
 #include "base/shmem.h"
+#include "core/quorum_walpos.h"
 #include "redo/replay_batching.h"
 #include "stream.h"
 #include "wal/consistent.h"
@@ -157,7 +158,7 @@ pgq_ack_is_allowed(TimeLineID tli, QuorumTerm term)
 static void
 advance_position(QuorumWalPos *position, QuorumWalPos to)
 {
-	if (to.tli > position->tli || (to.tli == position->tli && to.lsn > position->lsn))
+	if (quorum_walpos_compare(to, *position) > 0)
 		*position = to;
 }
 

@@ -395,11 +395,9 @@ restore_file(const char *name)
 	char		oldest[MAXFNAMELEN];
 	XLogRecPtr	redo;
 	TimeLineID	tli;
-	XLogSegNo	segno;
 
 	GetOldestRestartPoint(&redo, &tli);
-	XLByteToSeg(redo, segno, wal_segment_size);
-	XLogFileName(oldest, tli, segno, wal_segment_size);
+	XLogFileName(oldest, tli, redo / wal_segment_size, wal_segment_size);
 	return pgq_archive_run_restore_command(name, FETCHED_FILE, oldest, sleep_unless_stopped);
 }
 

@@ -93,18 +93,14 @@ pgq_stream_wait_for_disk_space(QuorumTerm term)
 		if (reported)
 			continue;
 		reported = true;
-		SpinLockAcquire(&pgq_shared->stream_mutex);
-		strlcpy(pgq_shared->stream.reason, reason, QUORUM_REASON_SIZE);
-		SpinLockRelease(&pgq_shared->stream_mutex);
+		pgq_shmem_set_stream_reason(reason);
 		ereport(WARNING,
 				(errmsg("quorum: %s", reason),
 				 errhint("Free disk space. This member keeps its vote, and will resume automatically.")));
 	}
 	if (!reported)
 		return;
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	pgq_shared->stream.reason[0] = '\0';
-	SpinLockRelease(&pgq_shared->stream_mutex);
+	pgq_shmem_set_stream_reason("");
 	ereport(LOG, (errmsg("quorum: enough disk space is free to receive WAL again")));
 }
 

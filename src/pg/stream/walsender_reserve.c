@@ -105,15 +105,11 @@ count_external_walsenders(const QuorumView *view, pid_t *last_pid)
 	{
 		WalSnd	   *walsnd = &WalSndCtl->walsnds[i];
 		pid_t		pid;
-		bool		proved = false;
-		int			hint = 0;
 
 		SpinLockAcquire(&walsnd->mutex);
 		pid = walsnd->pid;
 		SpinLockRelease(&walsnd->mutex);
-		for (int j = 0; j < view->member_count && !proved && pid != 0; j++)
-			proved = pgq_proof_is_owner(view->members[j].member.id, pid, &hint);
-		if (pid == 0 || proved || is_internal_walsender(pid))
+		if (pid == 0 || pgq_proof_is_any_member(view, pid) || is_internal_walsender(pid))
 			continue;
 		*last_pid = pid;
 		count++;

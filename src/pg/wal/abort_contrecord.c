@@ -37,7 +37,6 @@ pgq_contrecord_create_abort_page(TimeLineID tli, XLogRecPtr start)
 	PGAlignedXLogBlock page;
 	XLogLongPageHeader header = (XLogLongPageHeader) page.data;
 	char		path[MAXPGPATH];
-	XLogSegNo	segment;
 	int			fd;
 	bool		created;
 
@@ -50,8 +49,7 @@ pgq_contrecord_create_abort_page(TimeLineID tli, XLogRecPtr start)
 	header->xlp_seg_size = wal_segment_size;
 	header->xlp_xlog_blcksz = XLOG_BLCKSZ;
 
-	XLByteToSeg(start, segment, wal_segment_size);
-	XLogFilePath(path, tli, segment, wal_segment_size);
+	XLogFilePath(path, tli, start / wal_segment_size, wal_segment_size);
 	(void) unlink(PGQ_WALFILES_TEMP);
 	fd = BasicOpenFile(PGQ_WALFILES_TEMP, O_WRONLY | O_CREAT | O_EXCL | PG_BINARY);
 	created = fd >= 0 && write(fd, page.data, sizeof(page)) == sizeof(page);

@@ -69,14 +69,12 @@ zero_rest_of_page(XLogRecPtr end)
 	static const char zeros[XLOG_BLCKSZ];
 	uint32		rest = (XLOG_BLCKSZ - end % XLOG_BLCKSZ) % XLOG_BLCKSZ;
 	char		path[MAXPGPATH];
-	XLogSegNo	segno;
 	int			fd;
 
 	Assert(LWLockHeldByMeInMode(WALWriteLock, LW_EXCLUSIVE));
 	if (rest == 0)
 		return;
-	XLByteToSeg(end, segno, wal_segment_size);
-	XLogFilePath(path, GetWALInsertionTimeLine(), segno, wal_segment_size);
+	XLogFilePath(path, GetWALInsertionTimeLine(), end / wal_segment_size, wal_segment_size);
 	fd = BasicOpenFile(path, O_RDWR | PG_BINARY);
 	if (fd < 0 ||
 		pwrite(fd, zeros, rest, XLogSegmentOffset(end, wal_segment_size)) != (ssize_t) rest ||

@@ -50,12 +50,8 @@ pgq_logend_reached(void)
 	PgqTimelines history = {0};
 	TimeLineID	tli = 0;
 	XLogRecPtr	replayed = GetXLogReplayRecPtr(&tli);
-	QuorumWalPos said;
+	QuorumWalPos said = pgq_shmem_get_stream().acked_end;
 	bool		reached;
-
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	said = pgq_shared->stream.acked_end;
-	SpinLockRelease(&pgq_shared->stream_mutex);
 
 	if (said.tli < tli || (said.tli == tli && said.lsn <= replayed))
 		return true;
@@ -114,15 +110,9 @@ pgq_logend_keep(void)
 static XLogRecPtr
 find_incomplete_record(Tail *tail, XLogRecPtr from)
 {
-	XLogReaderState *reader = XLogReaderAllocate(wal_segment_size, NULL,
-												 XL_ROUTINE(.page_read = read_page), tail);
+	XLogReaderState *reader = pgq_walread_allocate(read_page, tail);
 	char	   *error;
 	bool		incomplete;
-
-	if (reader == NULL)
-		ereport(ERROR,
-				(errcode(ERRCODE_OUT_OF_MEMORY),
-				 errmsg("out of memory")));
 
 	XLogBeginRead(reader, pgq_wal_skip_page_header(from));
 	while (from < tail->end && XLogReadRecord(reader, &error) != NULL)

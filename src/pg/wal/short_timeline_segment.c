@@ -78,22 +78,16 @@ pgq_short_timeline_ensure_segments(void)
 static bool
 is_within_one_segment(const PgqTimelinePart *part, XLogRecPtr end)
 {
-	XLogSegNo	first;
-	XLogSegNo	last;
-
-	XLByteToSeg(part->begin, first, wal_segment_size);
-	XLByteToSeg(end, last, wal_segment_size);
-	return first == last && XLogSegmentOffset(part->begin, wal_segment_size) != 0;
+	return part->begin / wal_segment_size == end / wal_segment_size &&
+		XLogSegmentOffset(part->begin, wal_segment_size) != 0;
 }
 
 static bool
 has_segment(TimeLineID tli, XLogRecPtr end)
 {
 	char		path[MAXPGPATH];
-	XLogSegNo	segno;
 
-	XLByteToSeg(end, segno, wal_segment_size);
-	XLogFilePath(path, tli, segno, wal_segment_size);
+	XLogFilePath(path, tli, end / wal_segment_size, wal_segment_size);
 	return pgq_file_exists(path);
 }
 
@@ -118,12 +112,10 @@ static bool
 read_bytes_before(TimeLineID tli, XLogRecPtr end, char *bytes, size_t length)
 {
 	char		path[MAXPGPATH];
-	XLogSegNo	segno;
 	int			fd;
 	ssize_t		got;
 
-	XLByteToSeg(end, segno, wal_segment_size);
-	XLogFilePath(path, tli, segno, wal_segment_size);
+	XLogFilePath(path, tli, end / wal_segment_size, wal_segment_size);
 	fd = pgq_file_open_if_exists(path, O_RDONLY);
 	if (fd < 0)
 		return false;

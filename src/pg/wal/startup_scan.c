@@ -212,9 +212,7 @@ pgq_startup_scan(PgqScanResult *result)
 		return "The timeline history could not be read.";
 
 	scan.pages.part = history.count - 1;
-	reader = XLogReaderAllocate(wal_segment_size, NULL, XL_ROUTINE(.page_read = read_page), &scan);
-	if (reader == NULL)
-		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
+	reader = pgq_walread_allocate(read_page, &scan);
 	reader->system_identifier = GetSystemIdentifier();
 	read_records(reader, &history, end);
 	doubt = check_end(reader, *end, &control);

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "access/xlog_internal.h"
+#include "lib/qunique.h"
 #include "storage/fd.h"
 
 #include "base/files.h"
@@ -232,16 +233,10 @@ compare_timelines(const void *a, const void *b)
 static void
 list_order(TimelineList *list)
 {
-	int			kept = 0;
-
-	if (list->count > 0)
-		qsort(list->tlis, list->count, sizeof(TimeLineID), compare_timelines);
-	for (int i = 0; i < list->count; i++)
-	{
-		if (kept == 0 || list->tlis[kept - 1] != list->tlis[i])
-			list->tlis[kept++] = list->tlis[i];
-	}
-	list->count = kept;
+	if (list->count == 0)
+		return;
+	qsort(list->tlis, list->count, sizeof(TimeLineID), compare_timelines);
+	list->count = (int) qunique(list->tlis, list->count, sizeof(TimeLineID), compare_timelines);
 }
 
 static bool

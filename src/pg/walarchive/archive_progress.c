@@ -209,23 +209,19 @@ pgq_archive_wal_log_progress(const PgqArchiveProgress *archived)
 XLogRecPtr
 pgq_archive_get_archived_up_to_lsn(const PgqArchiveProgress *archived, const PgqTimelines *history)
 {
-	for (int i = 0; i < history->count; i++)
-	{
-		const PgqTimelinePart *part = &history->parts[i];
-		XLogRecPtr	lsn = archived->lsn;
+	const PgqTimelinePart *part = pgq_timeline_find(history, archived->tli);
+	XLogRecPtr	lsn = archived->lsn;
 
-		if (part->tli != archived->tli)
-			continue;
+	if (part == NULL)
+		return InvalidXLogRecPtr;
 
-		/*
-		 * WAL after the switch point is not part of this history, and the segment containing that
-		 * point must be archived for the next timeline.
-		 */
-		if (part->end != InvalidXLogRecPtr && lsn > part->end)
-			lsn = part->end;
-		return lsn - XLogSegmentOffset(lsn, wal_segment_size);
-	}
-	return InvalidXLogRecPtr;
+	/*
+	 * WAL after the switch point is not part of this history, and the segment containing that
+	 * point must be archived for the next timeline.
+	 */
+	if (part->end != InvalidXLogRecPtr && lsn > part->end)
+		lsn = part->end;
+	return lsn - XLogSegmentOffset(lsn, wal_segment_size);
 }
 
 /*
@@ -402,12 +398,10 @@ void
 pgq_archive_clear_last_segment_status(QuorumWalPos end)
 {
 	char		name[MAXFNAMELEN];
-	XLogSegNo	segment;
 
 	if (XLogSegmentOffset(end.lsn, wal_segment_size) == 0)
 		return;
-	XLByteToSeg(end.lsn, segment, wal_segment_size);
-	XLogFileName(name, end.tli, segment, wal_segment_size);
+	XLogFileName(name, end.tli, end.lsn / wal_segment_size, wal_segment_size);
 	XLogArchiveCleanup(name);
 }
 

@@ -19,6 +19,7 @@
 #include "postgres.h"
 
 #include <fcntl.h>
+#include <sys/inotify.h>
 #include <unistd.h>
 
 #include "base/background_worker.h"
@@ -30,10 +31,6 @@
 #include "wal/old_segments.h"
 #include "wal/timeline.h"
 #include "walarchive/walarchive.h"
-
-#ifdef __linux__
-#include <sys/inotify.h>
-#endif
 
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
@@ -220,14 +217,12 @@ pgq_archive_watch_main(Datum arg)
 static int
 open_status_dir_inotify(void)
 {
-#ifdef __linux__
 	int			inotify_fd = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
 
 	if (inotify_fd >= 0 && inotify_add_watch(inotify_fd, STATUS_DIR, IN_CREATE | IN_MOVED_TO) >= 0)
 		return inotify_fd;
 	if (inotify_fd >= 0)
 		close(inotify_fd);
-#endif
 	return -1;
 }
 
@@ -312,10 +307,8 @@ mark_timeline_end_segments_done(void)
 	{
 		const PgqTimelinePart *part = &watch.history.parts[i];
 		char		name[MAXFNAMELEN];
-		XLogSegNo	segno;
 
-		XLByteToSeg(part->end, segno, wal_segment_size);
-		XLogFileName(name, part->tli, segno, wal_segment_size);
+		XLogFileName(name, part->tli, part->end / wal_segment_size, wal_segment_size);
 		if (XLogSegmentOffset(part->end, wal_segment_size) != 0 && wal_file_exists(name) &&
 			pgq_archive_get_file_status(name) == PGQ_ARCHIVE_STATUS_NONE)
 			pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_DONE);

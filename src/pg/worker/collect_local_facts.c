@@ -35,6 +35,7 @@
 #include "boot/boot.h"
 #include "commit/replay_staleness.h"
 #include "core/quorum_lag.h"
+#include "core/quorum_walpos.h"
 #include "feature_hooks.h"
 #include "slotsync/slotsync.h"
 #include "wal/ack_floor.h"
@@ -240,12 +241,6 @@ static TimeLineID get_newest_timeline_cached(const QuorumFacts *facts,
 											 const PgqStreamReport *report);
 static bool is_promotable_cached(const QuorumFacts *facts);
 
-static bool
-position_is_later(QuorumWalPos a, QuorumWalPos b)
-{
-	return a.tli != b.tli ? a.tli > b.tli : a.lsn > b.lsn;
-}
-
 /*
  * Return true if a handover to a preferred member should wait, because of a rolling restart, a
  * logical slot that would be lost, or a running base backup (rule G6).  We read the walsenders
@@ -354,7 +349,7 @@ count_incomplete_bytes(const QuorumFacts *facts, const PgqStreamReport *report)
 	QuorumWalPos end = facts->position;
 	QuorumWalPos from = {facts->replay_tli, facts->replay_lsn};
 
-	if (position_is_later(report->acked_record_end, from))
+	if (quorum_walpos_compare(report->acked_record_end, from) > 0)
 		from = report->acked_record_end;
 	if (facts->phase != QUORUM_PHASE_STANDBY || facts->streaming || from.tli != end.tli ||
 		end.lsn % XLOG_BLCKSZ > SizeOfXLogLongPHD || end.lsn - from.lsn > TAIL_READ_MAX_BYTES)
@@ -435,9 +430,9 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 			facts->replay_tli = tli;
 			facts->position = (QuorumWalPos) {tli, facts->replay_lsn};
 		}
-		if (position_is_later(report.acked_end, facts->position))
+		if (quorum_walpos_compare(report.acked_end, facts->position) > 0)
 			facts->position = report.acked_end;
-		if (position_is_later(report.written, facts->position))
+		if (quorum_walpos_compare(report.written, facts->position) > 0)
 			facts->position = report.written;
 
 		collect_standby_wal_facts(facts, &report);

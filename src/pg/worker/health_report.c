@@ -340,11 +340,10 @@ add_unreached_members(QuorumFacts *facts)
 static void
 add_stream_error(QuorumFacts *facts)
 {
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	if (!pgq_shared->stream.connected || pgq_shared->stream.diverged_term != 0 ||
-		pgq_shared->stream.wal_missing_term != 0)
-		pgq_stream_get_reason(&pgq_shared->stream, &facts->reason);
-	SpinLockRelease(&pgq_shared->stream_mutex);
+	PgqStreamReport stream = pgq_shmem_get_stream();
+
+	if (!stream.connected || stream.diverged_term != 0 || stream.wal_missing_term != 0)
+		pgq_stream_get_reason(&stream, &facts->reason);
 }
 
 /* Log each kind of evidence when it is recorded or loaded, and the end of all damage. */
