@@ -21,8 +21,6 @@
  */
 #include "transport_duplicate_id.h"
 
-#include "transport_log.h"
-
 #define IN_FLIGHT_GRACE_US	(1000 * 1000)	/* time for a dead host's last frames to arrive, even
 											 * through a proxy */
 #define SILENCE_TIMEOUT_US	(2500 * 1000)	/* assume that a member has restarted if its old

@@ -27,8 +27,6 @@
 #include "utils/fmgrprotos.h"
 #include "utils/rel.h"
 
-#include "app_lease.h"
-
 #define UPGRADE_SUBSCRIPTION	"quorum_upgrade"	/* subscription created by "pg_quorum
 													 * upgrade" */
 #define REMOTE_ORIGIN_SUFFIX	" in another cluster"	/* appended to changed_by to mark a

@@ -20,7 +20,6 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
-#include "access/xlog_internal.h"
 #include "catalog/pg_control.h"
 #include "datatype/timestamp.h"
 #include "fmgr.h"

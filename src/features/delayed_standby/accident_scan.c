@@ -26,7 +26,6 @@
 #include "postgres.h"
 
 #include "access/heapam_xlog.h"
-#include "access/htup_details.h"
 #include "access/transam.h"
 #include "access/xact.h"
 #include "access/xlog_internal.h"

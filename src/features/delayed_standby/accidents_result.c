@@ -10,7 +10,6 @@
 #include "access/htup_details.h"
 #include "access/xlogrecovery.h"
 
-#include "delayed.h"
 #include "sql/sql.h"
 #include "accident_scan.h"
 

@@ -23,16 +23,13 @@
 #include <signal.h>
 #include <unistd.h>
 
-#include "access/xact.h"
 #include "access/xlog.h"
-#include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
 #include "commands/dbcommands_xlog.h"
 #include "commands/tablespace.h"
 #include "miscadmin.h"
 #include "postmaster/startup.h"
 #include "replication/walreceiver.h"
-#include "storage/ipc.h"
 #include "storage/standby.h"
 #include "utils/timestamp.h"
 #include "utils/wait_event.h"

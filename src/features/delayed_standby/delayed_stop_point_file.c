@@ -13,7 +13,6 @@
 #include "access/xlogrecovery.h"
 
 #include "base/files.h"
-#include "broadcast/broadcast.h"
 #include "delayed.h"
 
 /*

@@ -9,16 +9,12 @@
 #include "postgres.h"
 
 #include "access/heapam_xlog.h"
-#include "access/transam.h"
 #include "access/xact.h"
-#include "access/xlog.h"
-#include "access/xlog_internal.h"
 #include "catalog/pg_database.h"
 #include "catalog/pg_tablespace_d.h"
 
 #include "base/compat.h"
 #include "delayed.h"
-#include "wal/timeline.h"
 #include "wal/walfiles.h"
 #include "wal/walread.h"
 

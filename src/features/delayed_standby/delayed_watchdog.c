@@ -7,8 +7,6 @@
  */
 #include "postgres.h"
 
-#include "access/xlogrecovery.h"
-#include "miscadmin.h"
 #include "storage/standby.h"
 #include "utils/timestamp.h"
 

@@ -8,7 +8,6 @@
  */
 #include "postgres.h"
 
-#include "access/xact.h"
 #include "access/xlogrecovery.h"
 #include "commands/dbcommands_xlog.h"
 #include "miscadmin.h"

@@ -33,7 +33,6 @@
 #include "utils/syscache.h"
 
 #include "base/compat.h"
-#include "delayed.h"
 #include "sql/sql.h"
 #include "accident_scan.h"
 

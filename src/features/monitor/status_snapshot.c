@@ -14,7 +14,6 @@
 
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
-#include "miscadmin.h"
 #include "pgstat.h"
 #include "replication/slot.h"
 #include "replication/walreceiver.h"
@@ -25,13 +24,10 @@
 #include "utils/timestamp.h"
 
 #include "auth/auth.h"
-#include "base/compat.h"
 #include "base/guc.h"
 #include "base/history.h"
-#include "base/slot_name.h"
 #include "commit/commit_gate_and_lease.h"
 #include "core/quorum_words.h"
-#include "features/delayed_standby/delayed.h"
 #include "features/settings/settings.h"
 #include "http/http.h"
 #include "http_monitor.h"

@@ -21,12 +21,10 @@
 #include "postgres.h"
 
 #include <fcntl.h>
-#include <signal.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include "access/xlog.h"
-#include "miscadmin.h"
 #include "postmaster/interrupt.h"
 #include "storage/pmsignal.h"
 

@@ -21,7 +21,6 @@
 #include "storage/latch.h"
 #include "utils/wait_event.h"
 
-#include "base/compat.h"
 #include "base/shmem.h"
 #include "proxy.h"
 

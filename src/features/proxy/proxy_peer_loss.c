@@ -19,7 +19,6 @@
  */
 #include "postgres.h"
 
-#include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/socket.h>
 

@@ -20,7 +20,6 @@
 
 #include <unistd.h>
 
-#include "access/xlog.h"
 #include "catalog/pg_type.h"
 #include "datatype/timestamp.h"
 #include "executor/spi.h"

@@ -8,7 +8,6 @@
  */
 #include "postgres.h"
 
-#include "base/shmem.h"
 #include "core/quorum_upstream.h"
 #include "core/quorum_walpos.h"
 #include "sites.h"

@@ -36,7 +36,6 @@
 #include "base/guc.h"
 #include "base/libpq_backend.h"
 #include "base/shmem.h"
-#include "core/quorum_members.h"
 #include "stream/follow_leader.h"
 #include "stream/proof.h"
 

@@ -21,11 +21,9 @@
 #include "storage/fd.h"
 
 #include "base/files.h"
-#include "base/shmem.h"
 #include "boot.h"
 #include "wal/controlfile.h"
 #include "wal/old_segments.h"
-#include "wal/timeline.h"
 #include "wal/walread.h"
 #include "walarchive/walarchive.h"
 

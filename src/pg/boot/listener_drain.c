@@ -23,7 +23,6 @@
  */
 #include "postgres.h"
 
-#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <sys/socket.h>

@@ -16,7 +16,6 @@
 
 #include "access/xlog_internal.h"
 
-#include "base/background_worker.h"
 #include "base/log_event_watch.h"
 #include "boot.h"
 #include "net/thread.h"

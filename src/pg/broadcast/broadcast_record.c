@@ -36,7 +36,6 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
-#include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_control.h"
@@ -55,7 +54,6 @@
 #include "base/files.h"
 #include "base/shmem.h"
 #include "base/try_catch.h"
-#include "boot/boot.h"
 #include "broadcast.h"
 #include "commit/fence.h"
 #include "core/quorum_members.h"

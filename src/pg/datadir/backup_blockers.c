@@ -22,7 +22,6 @@
 #include "miscadmin.h"
 #include "storage/fd.h"
 
-#include "net/host.h"
 #include "rejoin_data_files.h"
 
 /* Longest path, relative to the data directory, that fits into the tar header of a base backup. */

@@ -15,7 +15,6 @@
 
 #include "base/compat.h"
 #include "rejoin_data_files.h"
-#include "wal/timeline.h"
 #include "wal/walfiles.h"
 #include "wal/walread.h"
 

@@ -27,12 +27,10 @@
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
 #include "storage/ipc.h"
-#include "storage/latch.h"
 #include "tcop/tcopprot.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 #include "utils/varlena.h"
-#include "utils/wait_event.h"
 
 #include "base/background_worker.h"
 #include "core/quorum_words.h"

@@ -23,7 +23,6 @@
 #include "catalog/pg_authid_d.h"
 #include "common/file_perm.h"
 #include "miscadmin.h"
-#include "postmaster/postmaster.h"
 #include "storage/fd.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"

@@ -14,14 +14,12 @@
 #include <unistd.h>
 
 #include "miscadmin.h"
-#include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/varlena.h"
 
 #include "base/config_file.h"
 #include "base/files.h"
 #include "base/libpq_backend.h"
-#include "core/quorum_types.h"
 #include "credentials/certificate_files.h"
 #include "preflight.h"
 #include "shared/key_directory.h"

@@ -14,9 +14,7 @@
 #include <arpa/inet.h>
 #include <grp.h>
 #include <math.h>
-#include <netdb.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
 #include <sys/sysinfo.h>
 #include <time.h>
 #include <unistd.h>
@@ -29,7 +27,6 @@
 #include "replication/slot.h"
 #include "replication/walsender.h"
 #include "storage/lock.h"
-#include "utils/builtins.h"
 #include "utils/varlena.h"
 
 #include "base/compat.h"

@@ -26,7 +26,6 @@
 #include "replication/slot.h"
 #include "storage/ipc.h"
 #include "storage/lwlock.h"
-#include "utils/guc.h"
 #include "utils/memutils.h"
 
 #include "base/background_worker.h"

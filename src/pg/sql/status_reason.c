@@ -10,7 +10,6 @@
  */
 #include "sql.h"
 
-#include "utils/guc.h"
 #include "utils/timestamp.h"
 
 #include "base/background_worker.h"
@@ -20,7 +19,6 @@
 #include "core/quorum_members.h"
 #include "core/quorum_message.h"
 #include "core/quorum_walpos.h"
-#include "core/quorum_words.h"
 #include "feature_hooks.h"
 #include "health/health.h"
 #include "problems/problem.h"

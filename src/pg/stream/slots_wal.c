@@ -16,7 +16,6 @@
 #include "replication/slot.h"
 #include "replication/walreceiver.h"
 #include "storage/lwlock.h"
-#include "storage/spin.h"
 #include "utils/timestamp.h"
 
 #include "base/compat.h"

@@ -19,7 +19,6 @@
  */
 #include "postgres.h"
 
-#include "access/xlogrecovery.h"
 #include "miscadmin.h"
 
 #include "base/compat.h"

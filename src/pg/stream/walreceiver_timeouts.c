@@ -14,15 +14,11 @@
 #include <unistd.h>
 
 #include "miscadmin.h"
-#include "pgstat.h"
 #include "postmaster/interrupt.h"
 #include "storage/ipc.h"
-#include "storage/latch.h"
-#include "utils/guc.h"
 #include "utils/timeout.h"
 
 #include "base/background_worker.h"
-#include "base/compat.h"
 #include "base/shmem.h"
 #include "follow_leader.h"
 #include "walreceiver_timeouts.h"

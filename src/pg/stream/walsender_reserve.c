@@ -23,7 +23,6 @@
 #include "base/program.h"
 #include "base/shmem.h"
 #include "base/stop_backend.h"
-#include "core/quorum_members.h"
 #include "proof.h"
 #include "walsender_reserve.h"
 

@@ -22,7 +22,6 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
-#include "storage/fd.h"
 
 #include "base/files.h"
 #include "short_timeline_segment.h"

@@ -19,8 +19,6 @@
  */
 #include "postgres.h"
 
-#include <unistd.h>
-
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogarchive.h"
@@ -30,7 +28,6 @@
 #include "storage/latch.h"
 
 #include "base/files.h"
-#include "base/guc.h"
 #include "net/replace_file.h"
 #include "wal/controlfile.h"
 #include "wal/noop_record.h"

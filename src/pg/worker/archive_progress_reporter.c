@@ -18,7 +18,6 @@
  */
 #include "postgres.h"
 
-#include <fcntl.h>
 #include <sys/inotify.h>
 #include <unistd.h>
 
@@ -44,7 +43,6 @@
 #include "utils/guc.h"
 
 #include "worker.h"
-#include "base/compat.h"
 
 #define STATUS_DIR		XLOGDIR "/archive_status"
 #define PARTIAL_TEMP_FILE	PGQ_WALFILES_TEMP ".last_segment"

@@ -8,7 +8,6 @@
 #include "postgres.h"
 
 #include "storage/lwlock.h"
-#include "utils/guc.h"
 #include "utils/memutils.h"
 
 #include "base/config_file.h"

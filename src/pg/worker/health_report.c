@@ -15,7 +15,6 @@
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
 
-#include "base/guc.h"
 #include "base/shmem.h"
 #include "commit/ledger.h"
 #include "commit/pages_ahead.h"

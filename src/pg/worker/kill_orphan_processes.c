@@ -20,7 +20,6 @@
 
 #include <signal.h>
 #include <sys/shm.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "miscadmin.h"
