@@ -74,6 +74,31 @@ ALTER TABLE prices ENABLE ALWAYS TRIGGER spare;
 SQL
 succeeds('the copy is ready', @upgrade);
 
+# ---- a table that must be copied again -----------------------------------------------------------
+
+# Run SQL in a transaction that stays open until its session is terminated.
+sub hold
+{
+	my ($port, $sql) = @_;
+	my $target = "host=$sockets port=$port dbname=shop application_name=holder options=-cquorum.write_in_standby=on";
+	return IPC::Run::start([ 'psql', '-Xq', '-d', $target, '-c', "$sql; SELECT pg_sleep(400)" ],
+		'<', \'', '>', \my $output, '2>&1');
+}
+
+# An open transaction delays the table's copy, and a lock then fails the query that waits for that copy.
+at($old_port, 'shop', 'CREATE TABLE drawn (id int PRIMARY KEY); INSERT INTO drawn VALUES (1)');
+at($old_port, 'shop', 'ALTER TABLE drawn ADD chance float8 DEFAULT random()');
+my @holders = (hold($old_port, 'SELECT pg_current_xact_id()'), hold($new_port, <<'SQL'));
+DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM pg_subscription_rel WHERE srsubstate <> 'r') LOOP
+	PERFORM pg_sleep(0.1); END LOOP; END $$;
+LOCK pg_subscription_rel
+SQL
+my $of_holder = q{FROM pg_stat_activity WHERE application_name = 'holder'};
+wait_until('the transaction', sub { at($old_port, 'postgres', "SELECT backend_xid IS NOT NULL $of_holder") eq 't' });
+like(join(' ', run_it(@upgrade)), qr/^1 .*lock timeout/s, 'a failed query is not the end of the copy of a table');
+at($_, 'postgres', "SELECT pg_terminate_backend(pid) $of_holder") for $old_port, $new_port;
+$_->finish for @holders;
+
 # ---- logins that end in one cluster end in the other ---------------------------------------------
 
 ok(can_log_in($new_port, $_, 'first'), "the superuser $_ can log in to the copy") for qw(leaked dropped);
