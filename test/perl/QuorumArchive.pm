@@ -8,6 +8,7 @@ use warnings;
 use Carp;
 use PostgreSQL::Test::Cluster;
 use PostgreSQL::Test::Utils;
+use Test::More ();
 
 my $restored = 0;
 
@@ -79,6 +80,20 @@ sub lines
 sub refused { return $_[0]->lines('refused') }
 sub again { return $_[0]->lines('again') }
 sub asked { return $_[0]->lines('asked') }
+
+# Test that the archive soon has all files that wanted() returns.
+sub is_complete
+{
+	my ($self, $cluster, $leader, $what) = @_;
+	my @missing = $self->wanted($leader);
+	my $has_all = sub {
+		return !(@missing = grep { !$self->has($_) } @missing);
+	};
+
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	return Test::More::ok(scalar eval { $cluster->wait_until($what, $has_all, 30) }, $what)
+	  || Test::More::diag("missing: @missing");
+}
 
 # Return the names of all archived segments, sorted by segment number regardless of timeline.
 sub segments

@@ -21,7 +21,7 @@ use Test::More;
 use Time::HiRes qw(time usleep);
 
 our @EXPORT = qw($sockets $token $database %port @settings directory place log_of run_it ask wait_until leader kill_node reserve_port_pair);
-our @EXPORT_OK = qw(command command_output command_or_bail command_succeeds succeeds pg_ctl file_of saved_databases);
+our @EXPORT_OK = qw(command command_output command_or_bail command_succeeds succeeds must pg_ctl start_psql wait_for_answer file_of saved_databases);
 
 my $count = 6;
 my $base;
@@ -141,6 +141,14 @@ sub succeeds
 	return $out;
 }
 
+# Run any program, and die if it fails.  Returns its standard output.
+sub must
+{
+	my (@command) = @_;
+	my ($rc, $out, $err) = run_it(@command);
+	return $rc == 0 ? $out : die "@command: exit code $rc\n$out$err";
+}
+
 # Run pg_quorum, and test that it exits with 0.  Returns its standard output.
 sub command_succeeds
 {
@@ -152,8 +160,16 @@ sub command_succeeds
 # Run pg_ctl for a node.  Returns its exit code, standard output and standard error.
 sub pg_ctl
 {
-	my ($number, $action) = @_;
-	return run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', $action);
+	my ($number, @arguments) = @_;
+	return run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', @arguments);
+}
+
+# Start psql with these statements in a database of a node, and discard its output.  Returns the harness of IPC::Run.
+sub start_psql
+{
+	my ($number, $in, @statements) = @_;
+	my @psql = ('psql', '-XAtqw', '-d', "host=$sockets port=$port{$number}[0] dbname=$in");
+	return IPC::Run::start([ @psql, map { ('-c', $_) } @statements ], '<', '/dev/null', '>&', '/dev/null');
 }
 
 # Return the contents of a file in the data directory of a node.
@@ -184,6 +200,13 @@ sub wait_until
 	}
 	diag("waited in vain for: $what");
 	die "waited in vain for: $what";
+}
+
+# Wait until a query on a node returns $expected.
+sub wait_for_answer
+{
+	my ($what, $number, $sql, $expected) = @_;
+	return wait_until($what, sub { (ask($number, $sql) // '') eq $expected });
 }
 
 # The one of the first three that serves; not this one.

@@ -88,6 +88,18 @@ sub conninfo
 	return join ' ', grep { length } @$self{qw(conninfo more_conninfo)}, @options;
 }
 
+# Compile a libpq client from sources in test/drill, and return the path of the program.
+sub build_client
+{
+	my ($self, @sources) = @_;
+	my $program = PostgreSQL::Test::Utils::tempdir() . '/client';
+	my ($headers, $libraries) = map { scalar $self->node(1)->config_data($_) } qw(--includedir --libdir);
+
+	system('cc', '-o', $program, map({ dirname(__FILE__) . "/../drill/$_" } @sources), "-I$headers", "-L$libraries", '-lpq') == 0
+	  or croak 'could not build the client';
+	return $program;
+}
+
 # Settings of one member; the rest comes from the node it was copied from.
 sub _configure
 {
@@ -300,6 +312,13 @@ sub on
 	return $self->ask($node, $sql, timeout => 30) // '';
 }
 
+# Run a statement on every node.  Returns the results of on(), separated by spaces.
+sub everywhere
+{
+	my ($self, $sql) = @_;
+	return join ' ', map { $self->on($_, $sql) } $self->nodes;
+}
+
 # Run a statement on the leader, for up to 30 seconds.  Returns its result, or "error: " and the message.
 sub on_leader
 {
@@ -330,6 +349,13 @@ sub wait_until
 	$self->show_logs;
 	diag("waited in vain for: $what");
 	croak "waited in vain for: $what";
+}
+
+# Wait until a query on a node returns $expected.  The options are those of ask().
+sub wait_for_answer
+{
+	my ($self, $what, $node, $sql, $expected, %options) = @_;
+	return $self->wait_until($what, sub { ($self->ask($node, $sql, %options) // '') eq $expected });
 }
 
 # What must not be: looked for during so many seconds.  What $check saw of it, or undef.
@@ -373,6 +399,15 @@ sub wait_for_leader
 		}
 		return undef;
 	}, $options{limit});
+}
+
+# Kill all processes of the leader, and return its successor.
+sub fail_over
+{
+	my ($self, $old) = @_;
+
+	$self->kill_all($old);
+	return $self->wait_for_leader(not => $old);
 }
 
 sub leader { return $_[0]->wait_for_leader; }

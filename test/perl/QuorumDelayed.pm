@@ -5,7 +5,7 @@ package QuorumDelayed;
 use strict;
 use warnings;
 
-use IPC::Run ();
+use QuorumTest ();
 
 # Add a delayed standby for each node number in @$numbers.  The default delay is one hour.
 sub new
@@ -87,23 +87,16 @@ sub wait_for_release
 sub undo
 {
 	my ($self, @arguments) = @_;
-	my @all = ($self->{leader}, $self->nodes);
-	my ($out, $err) = ('', '');
 
 	$self->wait_for_release;
-	IPC::Run::run(
-		[
-			'pg_quorum', 'undo', @arguments, '-h',
-			join(',', map { $_->host } @all), '-p', join(',', map { $_->port } @all)
-		],
-		'<',
-		\'',
-		'>',
-		\$out,
-		'2>',
-		\$err,
-		IPC::Run::timeout(900));
-	return ($? >> 8, $out, $err);
+	return QuorumTest::run_within(900, 'pg_quorum', 'undo', @arguments, hosts($self->{leader}, $self->nodes));
+}
+
+# Return the options with which the command tries these nodes.
+sub hosts
+{
+	my (@nodes) = @_;
+	return ('-h', join(',', map { $_->host } @nodes), '-p', join(',', map { $_->port } @nodes));
 }
 
 # Run "pg_quorum undo", and return stdout, stderr and the exit code as one string.

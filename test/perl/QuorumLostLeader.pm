@@ -15,7 +15,7 @@ use warnings;
 
 use Exporter qw(import);
 use IPC::Run ();
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT start_psql pg_ctl wait_for_answer);
 use QuorumProcesses;
 use Test::More;
 
@@ -40,19 +40,14 @@ sub three
 sub streams
 {
 	my ($number) = @_;
-	return wait_until(
-		"n$number streams",
-		sub {
-			return (ask($number, "SELECT count(*) FROM quorum.replication WHERE direction = 'from' AND counted") // 0)
-			  == 1;
-		});
+	return wait_for_answer("n$number streams",
+		$number, "SELECT count(*) FROM quorum.replication WHERE direction = 'from' AND counted", 1);
 }
 
 sub start
 {
 	my ($number) = @_;
-	my ($rc, $out, $err) =
-	  run_it('pg_ctl', '-w', '-t', '60', '-D', directory($number), '-l', directory($number) . '/server.log', 'start');
+	my ($rc, $out, $err) = pg_ctl($number, '-w', '-t', '60', 'start');
 	return is($rc, 0, "n$number starts") || diag($out, $err);
 }
 
@@ -62,18 +57,7 @@ sub lose_leader
 
 	streams($_) for grep { $_ != $old } 1 .. 3;
 	QuorumProcesses::suspend(split /\n/, ask($old, 'SELECT pid FROM pg_stat_replication'));
-	my $writer = IPC::Run::start(
-		[
-			'psql', '-XAtqw',
-			'-d', "host=$sockets port=$port{$old}[0] dbname=$database",
-			'-c', 'CREATE TABLE lost AS SELECT FROM generate_series(1, 1000)'
-		],
-		'<',
-		\undef,
-		'>',
-		\my $out,
-		'2>',
-		\my $err);
+	my $writer = start_psql($old, $database, 'CREATE TABLE lost AS SELECT FROM generate_series(1, 1000)');
 	wait_until(
 		'WAL that only the old leader has',
 		sub {

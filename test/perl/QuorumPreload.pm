@@ -87,6 +87,48 @@ C
 
 sub slow_promotion { my ($ms) = @_; return library('slow_promotion', slow_promotion_code($ms)) }
 
+# Return C code that runs $statements after each successful statvfs().  They can read "path" and change "space".
+sub disk_space_code
+{
+	my ($statements) = @_;
+
+	return <<"C";
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+int statvfs(const char *path, struct statvfs *space)
+{
+	int result = ((int (*)(const char *, struct statvfs *)) dlsym(RTLD_NEXT, "statvfs"))(path, space);
+	if (result != 0)
+		return result;
+$statements
+	return result;
+}
+C
+}
+
+# Return C code that reports no free disk space while the C expression $condition is true.
+sub full_disk_code { my ($condition) = @_; return disk_space_code("if ($condition) space->f_bavail = 0;") }
+
+# Return C code that reports as many megabytes of free disk space as a file says, while it exists.
+sub free_space_code
+{
+	my ($file) = @_;
+
+	return disk_space_code(<<"C");
+	FILE *file = fopen("$file", "r");
+	unsigned long mb;
+	if (file != NULL && fscanf(file, "%lu", &mb) == 1)
+		space->f_bavail = mb * 1024 * 1024 / space->f_frsize;
+	if (file != NULL)
+		fclose(file);
+C
+}
+
 # Blocks pg_basebackup when it creates its fifth file, until a signal ends it.
 sub blocked_base_backup
 {

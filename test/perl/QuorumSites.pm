@@ -12,6 +12,7 @@ use strict;
 use warnings;
 
 use File::Basename qw(dirname);
+use IPC::Run ();
 use POSIX ();
 use QuorumRelay ();
 use Test::More ();
@@ -104,6 +105,17 @@ sub options
 		inside => [ $self->inside('east') ],
 		network => '10.97.0.0/16',
 		conf => "listen_addresses = '*'\n" . ($conf // ''));
+}
+
+# Run "pg_quorum takeover" in the node's network namespace.  Returns both outputs as one text, and the exit code.
+sub takeover
+{
+	my ($node, $site, @options) = @_;
+	my @command =
+	  (@{ $node->{inside} }, 'pg_quorum', 'takeover', "--site=$site", @options, '-d', $node->connstr('postgres'));
+
+	IPC::Run::run(\@command, '<', \'', '>&', \my $said, IPC::Run::timeout(120));
+	return ($said, $? >> 8);
 }
 
 # Put the members that are added to the cluster from now on at $site.

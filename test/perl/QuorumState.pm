@@ -56,15 +56,6 @@ sub promise_more
 	});
 }
 
-# Replace the vote of a stopped node in its current term.
-sub set_vote
-{
-	my ($node, $vote) = @_;
-
-	change($node, sub { substr($_[0], 70 + unpack('x68 S<', $_[0]) + 4 + 50, 4) = pack 'L<', $vote });
-	return;
-}
-
 # The node, which is stopped, was on another machine before.  Returns what stood for the one here; 0 = nothing does.
 sub was_on
 {

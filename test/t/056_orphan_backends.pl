@@ -16,11 +16,7 @@ $cluster->wait_for_followers;
 my $busy = $cluster->session($leader);
 my $pid = $busy->ask('SELECT pg_backend_pid()');
 $busy->send('DO $$ BEGIN LOOP END LOOP; END $$');
-$cluster->wait_until(
-	'the loop',
-	sub {
-		return ($cluster->ask($leader, "SELECT state FROM pg_stat_activity WHERE pid = $pid") // '') eq 'active';
-	});
+$cluster->wait_for_answer('the loop', $leader, "SELECT state FROM pg_stat_activity WHERE pid = $pid", 'active');
 my $silent = IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $leader->port) or die "connect: $!";
 my ($writer) = $cluster->write_alone($leader, 'INSERT INTO t VALUES (1)');
 

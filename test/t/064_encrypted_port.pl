@@ -21,12 +21,7 @@ sub derive { my ($line, $purpose) = @_; return hmac_sha256("pg_quorum 2 $purpose
 sub witness_line { return 'pgq2-witness:' . unpack 'H*', derive($_[0], 'witness port') }
 sub counter { return $cluster->ask($leader, "SELECT $_[0] FROM quorum.transport") }
 
-sub command
-{
-	my ($out, $err) = ('', '');
-	IPC::Run::run([ 'pg_quorum', @_ ], '>', \$out, '2>', \$err, IPC::Run::timeout(60));
-	return $out . $err;
-}
+sub command { return join '', (run_within(60, 'pg_quorum', @_))[ 1, 2 ] }
 
 # ---- the key of a witness ------------------------------------------------------------------
 
@@ -194,8 +189,8 @@ for my $lines ("$secret\n$next", "\"$next\"\n$secret", $next)
 		$cluster->wait_until('the reload', sub { $cluster->ask($node, 'SELECT pg_conf_load_time()') ne $loaded });
 	}
 }
-$cluster->wait_until('the witness is disconnected',
-	sub { $cluster->ask($leader, q{SELECT reachable FROM quorum.members WHERE name = 'w'}) eq 'f' });
+$cluster->wait_for_answer('the witness is disconnected',
+	$leader, q{SELECT reachable FROM quorum.members WHERE name = 'w'}, 'f');
 pass('a link whose key was revoked is closed');
 is($cluster->ask($cluster->leader, 'INSERT INTO t VALUES (2) RETURNING id', timeout => 60),
 	'2', '... and the servers continue with the new one');

@@ -5,7 +5,7 @@
 # own sessions use Unix sockets.  A cluster created with --no-encrypt is the control.
 
 use QuorumTest;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT must);
 use QuorumPreload;
 use QuorumStrict admit =>
   [ 'local all app trust', 'host all app 127.0.0.1/32 trust', 'host all fresh 127.0.0.1/32 scram-sha-256' ];
@@ -47,14 +47,6 @@ ssize_t sendmsg(int fd, const struct msghdr *message, int flags)
 }
 C
 
-sub succeeds
-{
-	my (@command) = @_;
-	my ($rc, $out, $err) = run_it(@command);
-	die "@command: $out$err" if $rc != 0;
-	return $out;
-}
-
 sub streams { return ask($_[0], q{SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'}) // 0 }
 
 # Open a session that the standby forwards to the leader, and cancel a statement in it.  Returns the leading
@@ -67,7 +59,7 @@ sub forward_session
 		"host=$sockets port=$port{$standby}[0] user=app dbname=postgres options=-cquorum.connect_to=leader");
 	my ($out, $err) = ('', '');
 
-	is(succeeds(@psql, '-c', q{SELECT 'forwarded-row', pg_is_in_recovery()}),
+	is(must(@psql, '-c', q{SELECT 'forwarded-row', pg_is_in_recovery()}),
 		"forwarded-row|f\n", 'a session is forwarded');
 	my $session =
 	  IPC::Run::start([ @psql, '-c', 'SELECT pg_sleep(170)' ], '>', \$out, '2>', \$err, IPC::Run::timeout(160));
@@ -127,7 +119,7 @@ sub fail_over_and_rewind
 			(grep { (ask($_, 'SELECT quorum.is_leader()') // '') eq 't' } @others)[0];
 		});
 	wait_until('a commit', sub { defined ask($new, q{INSERT INTO t VALUES ('row-after-' || 'failover')}) });
-	succeeds('pg_ctl', '-D', directory($old), '-l', directory($old) . '/server.log', '-w', 'start');
+	must('pg_ctl', '-D', directory($old), '-l', directory($old) . '/server.log', '-w', 'start');
 	wait_until('the former leader streams', sub { streams($new) == 2 });
 	like(log_of($old), qr/pg_rewind took/, 'the former leader is rewound');
 	unlike(log_of($old), qr/pg_basebackup/, '... and not cloned');
@@ -142,10 +134,10 @@ sub revealed_by
 	local $ENV{LD_PRELOAD} = $recorder;
 
 	unlink "$recordings/traffic";
-	succeeds('pg_quorum', 'init', '--initdb', place($first), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
+	must('pg_quorum', 'init', '--initdb', place($first), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
 		@options);
 	ask($first, q{CREATE ROLE app LOGIN; CREATE TABLE t AS SELECT 'row-before-join'::text});
-	succeeds('pg_quorum', 'join', place($_), "--name=member_name_$_", @settings, "\@$token") for @others;
+	must('pg_quorum', 'join', place($_), "--name=member_name_$_", @settings, "\@$token") for @others;
 	ask($first, q{INSERT INTO t VALUES ('streamed-' || 'row')});
 	my $cancel_request = forward_session($others[0], $first);
 	log_in_during_replay_lag($others[0], $first, @options ? '' : 'sslmode=require channel_binding=require');

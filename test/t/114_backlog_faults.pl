@@ -26,13 +26,7 @@ my $faults = PostgreSQL::Test::Utils::tempdir() . '/faults';
 my ($old, $offset);
 
 # Make each fsync of the lagging member's WAL take this many seconds; see struct Faults in shim.c.
-sub delay_wal_fsync
-{
-	my ($seconds) = @_;
-	open(my $out, '+<:raw', $faults) or die "$faults: $!\n";
-	print {$out} pack 'q2', $seconds ? 1 : 0, $seconds * 1e6;
-	close($out) or die "$faults: $!\n";
-}
+sub delay_wal_fsync { my ($seconds) = @_; return write_at($faults, 0, pack 'q2', $seconds ? 1 : 0, $seconds * 1e6) }
 
 sub start_lagging
 {
@@ -76,13 +70,8 @@ sub damage
 {
 	my ($tli, $lsn) = @_;
 	my $path = sprintf '%s/pg_wal/%08X%08X%08X', $lagging->data_dir, $tli, 0, $lsn / $segment;
-	my $bytes;
 
-	open(my $wal, '+<:raw', $path) or die "$path: $!\n";
-	seek($wal, $lsn % $segment, 0) and read($wal, $bytes, 64) == 64 and seek($wal, $lsn % $segment, 0)
-	  or die "$path: $!\n";
-	print {$wal} ~$bytes;
-	close($wal) or die "$path: $!\n";
+	return flip_bits($path, $lsn % $segment, "\xff" x 64);
 }
 
 # Check that the lagging member detects its loss of WAL, and that all rows exist once $leader is restarted.  On

@@ -111,14 +111,7 @@ sub restart_held
 
 sub segment_path { return sprintf '%s/pg_wal/%08X%08X%08X', $directory, $tli, 0, $_[0] / $segment }
 
-sub overwrite
-{
-	my ($lsn, $bytes) = @_;
-	open(my $wal, '+<:raw', segment_path($lsn)) or die "$lsn: $!\n";
-	seek($wal, $lsn % $segment, 0) or die "$lsn: $!\n";
-	print {$wal} $bytes;
-	close($wal) or die "$lsn: $!\n";
-}
+sub overwrite { my ($lsn, $bytes) = @_; return write_at(segment_path($lsn), $lsn % $segment, $bytes) }
 
 # A power failure tears only WAL that was never flushed or acknowledged.  Otherwise rules P15 and W15 would apply.
 sub forget_acknowledgements
@@ -257,8 +250,7 @@ is_on_all_members($cluster, '... and has every row');
 
 $cluster->let_lead($slow);
 write_since_restartpoint();
-$cluster->kill_all($slow);
-$leader = $cluster->wait_for_leader(not => $slow);
+$leader = $cluster->fail_over($slow);
 restart_held();
 $cluster->wait_for_followers;
 like(

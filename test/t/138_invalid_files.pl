@@ -16,16 +16,6 @@ $cluster->leader->safe_psql('postgres', 'CREATE TABLE t (id int)');
 $cluster->wait_for_followers;
 my %pid = map { $_->{quorum_name} => $cluster->postmaster_pid($_) } $cluster->nodes;
 
-sub put
-{
-	my ($file, $text) = @_;
-
-	open(my $out, '>', $file) or die "$file: $!";
-	print $out $text;
-	close $out or die "$file: $!";
-	return;
-}
-
 sub switch_over
 {
 	my $old = $cluster->leader;
@@ -131,12 +121,8 @@ for my $case (
 				}),
 			'... and is in each pg_hba.conf');
 		$cluster->ask($leader, "SELECT quorum.restart('{$standby->{quorum_name}}', '3 s')");
-		$cluster->wait_until(
-			'the plan to end',
-			sub {
-				(   $cluster->ask($leader,
-						q{SELECT count(*) FROM quorum.restarts WHERE state IN ('waiting', 'restarting')}) // '') eq '0';
-			});
+		$cluster->wait_for_answer('the plan to end',
+			$leader, q{SELECT count(*) FROM quorum.restarts WHERE state IN ('waiting', 'restarting')}, '0');
 		$cluster->wait_for_followers;
 		unlike(
 			$cluster->log_since($standby, $size{ $standby->{quorum_name} }),
@@ -149,7 +135,7 @@ for my $case (
 	}
 	for my $file (keys %saved)
 	{
-		put($file, $saved{$file});
+		write_file($file, $saved{$file});
 		chmod 0600, $file;
 	}
 	$_->reload for $cluster->nodes;
@@ -177,7 +163,7 @@ is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} h
 	my $size = $cluster->log_size($node);
 
 	append_to_file($hba, "host all all 10.0.0.0/24 scram\n");
-	put(sprintf('%s/%08X.history', $wal, hex($newest) + 1),
+	write_file(sprintf('%s/%08X.history', $wal, hex($newest) + 1),
 		slurp_file(sprintf '%s/%08X.history', $wal, $timeline) . "$timeline\tFFFF/0\tlost\n");
 	kill 'TERM', $receiver;
 	$cluster->wait_for_log($node, qr/restarting as a standby: .*timeline/, $size);
@@ -189,7 +175,7 @@ is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} h
 		$cluster->log_since($node, $size),
 		qr/removed file "pg_wal\/[0-9A-F]{8}\.history" of an abandoned timeline/,
 		'... and logs the file that it removes');
-	put($hba, $text);
+	write_file($hba, $text);
 }
 
 # ---- wal_level is lowered while a logical slot exists ---------------------------------------
@@ -247,7 +233,7 @@ SKIP:
 	is($cluster->postmaster_pid($leader), $postmaster, '... and its postmaster');
 
 	# Repair pg_hba.conf.  The old leader may have unreplicated WAL, and a rewind needs a valid configuration.
-	put($hba, $text);
+	write_file($hba, $text);
 	$cluster->wait_for_followers;
 }
 
@@ -268,7 +254,7 @@ $cluster->wait_until(
 		return ($cluster->ask($old, 'SELECT reason FROM quorum.status') // '') =~ /line \d+ of pg_hba\.conf/;
 	});
 pass('a node that waits for its rewind says which line it could not start with');
-put($hba, $text);
+write_file($hba, $text);
 $cluster->wait_for_followers;
 is($cluster->postmaster_pid($old), $life, '... and comes back by itself when that is mended');
 

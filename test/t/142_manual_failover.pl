@@ -6,23 +6,10 @@ use QuorumAdvice;
 use HTTP::Tiny;
 use PostgreSQL::Test::Cluster;
 use QuorumAlerts;
-use QuorumByCommand qw(:DEFAULT command_output);
+use QuorumByCommand qw(:DEFAULT command_output start_psql pg_ctl command_or_bail);
 use QuorumProcesses;
 
 my %http = map { $_ => PostgreSQL::Test::Cluster::get_free_port() } 1 .. 3;
-
-sub must_work
-{
-	my (@arguments) = @_;
-	my ($status, $output) = command_output(@arguments);
-	return $status == 0 ? $output : die "@arguments: $output\n";
-}
-
-sub start
-{
-	my ($number) = @_;
-	return run_it('pg_ctl', 'start', '-D', directory($number), '-l', directory($number) . '/server.log');
-}
 
 sub wait_until_healthy
 {
@@ -71,21 +58,21 @@ sub wait_for_operator_hint
 	return;
 }
 
-must_work('init', '--initdb', '--allow=127.0.0.1/32', place(1), @settings, "--http=127.0.0.1:$http{1}",
+command_or_bail('init', '--initdb', '--allow=127.0.0.1/32', place(1), @settings, "--http=127.0.0.1:$http{1}",
 	"--token-file=$token");
-must_work('join', place($_), @settings, "--http=127.0.0.1:$http{$_}", "\@$token") for 2, 3;
+command_or_bail('join', place($_), @settings, "--http=127.0.0.1:$http{$_}", "\@$token") for 2, 3;
 is(ask(2, q{SELECT string_agg(setting, ';') FROM pg_file_settings WHERE name = 'quorum.http_address'}),
 	"127.0.0.1:$http{2}", 'join --http writes its setting once');
-must_work('settings', '-D', directory(1), '--yes', 'quorum.automatic_failover=off');
+command_or_bail('settings', '-D', directory(1), '--yes', 'quorum.automatic_failover=off');
 ask(1, 'CREATE TABLE t AS SELECT 1 AS i; CREATE ROLE tenant');
 wait_until_healthy(1);
-like(must_work('check', '-D', directory(1)), qr/automatic failover is off/, 'check names the mode');
+like(command_or_bail('check', '-D', directory(1)), qr/automatic failover is off/, 'check names the mode');
 like(
-	must_work('status', '-D', directory(2)),
+	command_or_bail('status', '-D', directory(2)),
 	qr/\A healthy: .*^ ! automatic failover is off$/ms,
 	'status names the mode');
 like(
-	must_work('status', '--json', '-D', directory(2)),
+	command_or_bail('status', '--json', '-D', directory(2)),
 	qr/"automatic_failover": false.*"problems": \[\]/s,
 	'... its JSON has a key for it');
 like(page(2), qr/Healthy: .*automatic failover is off/s, '... the status page names it');
@@ -106,15 +93,8 @@ ask($_, 'SELECT pg_wal_replay_pause()') for 2, 3;
 QuorumProcesses::suspend(process_of(1, 'background writer'));
 ask(1, q{SELECT count(pg_logical_emit_message(true, 'test', repeat('x', 1000))) FROM generate_series(1, 20)});
 my $record_start = ask(1, 'SELECT pg_current_wal_insert_lsn()');
-my $transaction = IPC::Run::start(
-	[
-		'psql', '-Xq', '-d', "host=$sockets port=$port{1}[0] dbname=postgres",
-		'-c', q{SELECT pg_logical_emit_message(false, 'test', repeat('x', 100000)), pg_sleep(600)}
-	],
-	'<',
-	\undef,
-	'>&',
-	\my $ignored);
+my $transaction =
+  start_psql(1, 'postgres', q{SELECT pg_logical_emit_message(false, 'test', repeat('x', 100000)), pg_sleep(600)});
 for my $number (2, 3)
 {
 	wait_until('a part of the record',
@@ -148,7 +128,7 @@ my ($status, $output) = command_output('status', '-D', directory(2));
 is($status, 2, 'status reports that the cluster is down');
 like($output, qr/automatic failover is off.*pg_quorum failover/s, 'it names the command');
 unlike($output, qr/force|cut off/, 'it suggests neither force nor a partition');
-start(1);
+pg_ctl(1, 'start');
 wait_until('the election of the last leader', sub { (ask(1, 'SELECT role FROM quorum.status') // '') eq 'leader' });
 ask($_, 'SELECT pg_wal_replay_resume()') for 2, 3;
 wait_until_healthy(1);
@@ -161,17 +141,17 @@ run_it('pg_ctl', 'stop', '-D', directory(1), '-m', 'fast');
 wait_for_operator_hint(2, 3);
 is(count_events('candidate', 2, 3), 0, 'no standby has run for election');
 like(
-	must_work('failover', 'n3', '-D', directory(2)),
+	command_or_bail('failover', 'n3', '-D', directory(2)),
 	qr/^n3 is the leader$/m,
 	'the operator elects the member of its choice');
 wait_until('writes', sub { defined ask(3, 'INSERT INTO t VALUES (3)') });
 is(ask(3, 'SELECT count(DISTINCT i) FROM t'), 3, 'no row is lost');
-start(1);
+pg_ctl(1, 'start');
 wait_until_healthy(3);
 
 # ---- a switchover works, and an election needs a majority ----
 
-must_work('switchover', '--to=n1', '-D', directory(3));
+command_or_bail('switchover', '--to=n1', '-D', directory(3));
 is(leader(), 1, 'a switchover works');
 wait_until_healthy(1);
 kill_node(3);
@@ -190,7 +170,7 @@ like(
 
 # ---- a member that lacks a commit cannot be chosen ----
 
-start(3);
+pg_ctl(3, 'start');
 wait_for_operator_hint(2);
 is((command_output('failover', 'n3', '--wait=1', '-D', directory(2)))[0],
 	1, 'a member that lacks a commit is not elected');
@@ -198,7 +178,7 @@ is(count_events('candidate', 2), 0, 'the member that refused it does not run for
 
 # After a restart, n3 can neither win nor grant a pre-vote.  The advice must come from n2.
 kill_node(3);
-start(3);
+pg_ctl(3, 'start');
 wait_until('n3 reaches n2', sub { (ask(3, 'SELECT count(*) FROM quorum.members WHERE reachable') // '') eq '2' });
 wait_until('n3 has no problem of its own', sub { ask(3, 'SELECT reason FROM quorum.status') eq '' });
 wait_for_operator_hint(2);
@@ -212,7 +192,7 @@ like(
 
 # ---- a commit counts even if the voter has not replayed it (E19) ----
 
-start(1);
+pg_ctl(1, 'start');
 wait_until_healthy(2);
 my $startup = process_of(1, 'startup');
 QuorumProcesses::suspend($startup);
@@ -221,7 +201,7 @@ wait_until('n3 has what n1 has replayed', sub { ask(3, "SELECT pg_last_wal_repla
 kill_node(3);
 is(ask(2, 'INSERT INTO t VALUES (5) RETURNING i'), 5, 'a standby acknowledges a commit without replaying it');
 kill_node(2);
-start(3);
+pg_ctl(3, 'start');
 wait_until('n3 reaches n1', sub { (ask(3, 'SELECT count(*) FROM quorum.members WHERE reachable') // '') eq '2' });
 my $candidacies = count_events('candidate', 3);
 command_output('failover', 'n3', '--wait=5', '-D', directory(3));

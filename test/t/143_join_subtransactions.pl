@@ -2,7 +2,7 @@
 # accept queries until that transaction ends, but it must acknowledge commits and be able to become the leader.
 
 use QuorumTest;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT wait_for_answer);
 
 # Create 100 subtransactions, which overflows the cache of 64 in PGPROC.
 my $batch =
@@ -28,12 +28,8 @@ like(
 	qr/"n3" does not accept queries yet: a transaction on the leader with many subtransactions .* must finish first/,
 	'... and is told why it answers no queries');
 is(ask(3, 'SELECT 1'), undef, '... which it does not');
-wait_until(
-	'the new member streams',
-	sub {
-		(ask(1, q{SELECT count(*) FROM quorum.replication WHERE direction = 'to' AND node = 'n3' AND counted}) // '')
-		  eq '1';
-	});
+wait_for_answer('the new member streams',
+	1, q{SELECT count(*) FROM quorum.replication WHERE direction = 'to' AND node = 'n3' AND counted}, '1');
 ($rc, $out, $err) = run_it('pg_quorum', 'status', '-D', directory(1));
 like($out, qr/degraded.*n3: it does not accept connections yet/s, 'the cluster is not healthy meanwhile');
 

@@ -59,15 +59,7 @@ sub reason_becomes
 }
 
 # Invert a byte in the middle of a block.  A second call repairs it.
-sub flip
-{
-	my ($node, $path, $block) = @_;
-	open(my $file, '+<:raw', $node->data_dir . "/$path") or die "$path: $!";
-	seek($file, $block * 8192 + 4000, 0) and read($file, my $byte, 1) or die "$path is too short";
-	seek($file, -1, 1) and print $file ~$byte;
-	close $file or die "$path: $!";
-	return;
-}
+sub flip { my ($node, $path, $block) = @_; return flip_bits($node->data_dir . "/$path", $block * 8192 + 4000, "\xff") }
 
 $cluster->on($leader, $_)
   for 'CREATE ROLE tenant LOGIN CREATEDB', 'GRANT ALL ON SCHEMA public TO tenant', 'GRANT pg_monitor TO tenant',

@@ -6,7 +6,7 @@ use QuorumTest;
 use HTTP::Tiny;
 use PostgreSQL::Test::Cluster;
 use QuorumAlerts;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT wait_for_answer);
 use QuorumLostLeader;
 use QuorumStrict without => ['login_trigger'];    # a leader that does not serve refuses its query
 use QuorumState;
@@ -24,9 +24,7 @@ sub ways
 sub reload
 {
 	my ($number, $file, $text) = @_;
-	open(my $out, '>', $file) or die "$file: $!";
-	print $out $text;
-	close $out;
+	write_file($file, $text);
 	ask($number, 'SELECT pg_reload_conf()');
 	return;
 }
@@ -183,9 +181,7 @@ sub age_journal
 
 	$text =~ s/^asked (\d+)$/'asked ' . ($1 - 50 * 60 * 1_000_000)/me or die $text;
 	$text =~ s/^checksum .*\n//m;
-	open(my $to, '>', $journal) or die "$journal: $!";
-	print $to $text, sprintf("checksum %08X\n", QuorumState::crc32c($text));
-	close $to;
+	write_file($journal, $text, sprintf("checksum %08X\n", QuorumState::crc32c($text)));
 	return;
 }
 
@@ -223,9 +219,7 @@ sub write_password
 	my ($number, $password) = (@_, 'changed');
 	my $passfile = directory($number) . '/pgsql_tmp.quorum/pgpass';
 
-	open(my $to, '>', $passfile) or die "$passfile: $!";
-	print $to "*:*:*:quorum_replicator:$password\n";
-	close $to;
+	write_file($passfile, "*:*:*:quorum_replicator:$password\n");
 	return;
 }
 
@@ -258,12 +252,8 @@ wait_until(
 		return (ask($other, $reason) // '') =~ /^cannot follow n$next: FATAL: +password authentication failed for user/;
 	});
 pass('the follower that is refused says why');
-wait_until(
-	'the reason of the leader',
-	sub {
-		return (ask($next, $reason) // '') eq
-		  "accepts no writes yet: n$other is running but does not stream; see its reason";
-	});
+wait_for_answer('the reason of the leader',
+	$next, $reason, "accepts no writes yet: n$other is running but does not stream; see its reason");
 pass('the leader says for whom its gate waits');
 wait_until('the log of the follower',
 	sub { return log_of($other) =~ /LOG: +quorum: cannot follow n$next: FATAL: +password authentication failed/ });
@@ -278,8 +268,8 @@ ok(wait_until('no reason', sub { return (ask($other, $reason) // 'no answer') eq
 
 # ---- a switchover is refused if the old leader could not replicate --------------------------
 
-wait_until('the killed member is no candidate',
-	sub { ask($next, "SELECT reachable FROM quorum.members WHERE name = 'n$new'") eq 'f' });
+wait_for_answer('the killed member is no candidate',
+	$next, "SELECT reachable FROM quorum.members WHERE name = 'n$new'", 'f');
 write_password($next, 'wrong');
 like(
 	(QuorumQuery::ask($sockets, $port{$next}[0], $database, 'SELECT quorum.switchover()', 180))[1],

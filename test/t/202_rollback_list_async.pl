@@ -38,8 +38,7 @@ push @writers, $cluster->write_alone(
 push @writers, $cluster->write_alone(
 	$old, q{BEGIN; SELECT pg_logical_emit_message(true, 'padding', repeat('x', 20000)); COPY u FROM PROGRAM 'seq 21 27';
 	UPDATE u SET id = 0 WHERE id < 4; DELETE FROM u WHERE id = 9; PREPARE TRANSACTION 'late'});
-$cluster->kill_all($old);
-$cluster->wait_for_leader(not => $old);
+$cluster->fail_over($old);
 {
 	local $ENV{LD_PRELOAD} = $slow;
 	$cluster->start($old);
@@ -50,8 +49,7 @@ is($cluster->ask($old, 'SELECT commits, relations, bytes > 0 FROM quorum.rollbac
 is($cluster->ask($old, "SELECT count(*) FROM quorum.history WHERE event = 'rewound'"),
 	'0', 'the history waits for what was lost');
 PostgreSQL::Test::Utils::append_to_file($go, '');
-$cluster->wait_until('the list',
-	sub { return ($cluster->ask($old, 'SELECT commits FROM quorum.rollbacks') // '') eq '2' });
+$cluster->wait_for_answer('the list', $old, 'SELECT commits FROM quorum.rollbacks', '2');
 $cluster->wait_until(
 	'the history',
 	sub {

@@ -35,8 +35,7 @@ sub restored
 	$node->append_conf('postgresql.conf', "restore_command = 'cp $archive/%f %p'\n" . ($conf // ''));
 	$as_standby ? $node->set_standby_mode : $node->set_recovery_mode;
 	$node->start;
-	$cluster->wait_until("$name is a primary",
-		sub { return ($cluster->ask($node, 'SELECT pg_is_in_recovery()') // '') eq 'f' });
+	$cluster->wait_for_answer("$name is a primary", $node, 'SELECT pg_is_in_recovery()', 'f');
 	return $node;
 }
 
@@ -168,9 +167,7 @@ $cluster->wait_until('its end', sub { return !-e $third->data_dir . '/postmaster
 $third->_update_pid(0);
 is(scalar(() = $cluster->log_since($third, $from) =~ /promotion to timeline \d+ canceled/g),
 	1, '... and ends, after one start');
-open(my $conf, '>', $third->data_dir . '/postgresql.conf') or die "open: $!";
-print $conf $settings;
-close $conf;
+write_file($third->data_dir . '/postgresql.conf', $settings);
 $cluster->start($third);
 $cluster->wait_for_followers;
 

@@ -2,7 +2,7 @@
 # quorum.clone_command restores a pgBackRest backup.  Also test "pg_quorum check --data".
 
 use QuorumTest;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT must wait_for_answer);
 use QuorumPreload;
 
 plan skip_all => 'pgbackrest is not installed: BACKUP_TOOLS=1 test/install-deps.sh does it'
@@ -22,13 +22,6 @@ lock-path=$base/lock
 log-level-file=off
 log-level-console=error
 END
-
-sub must
-{
-	my ($rc, $out, $err) = run_it(@_);
-	die "@_: $out$err" if $rc != 0;
-	return $out;
-}
 
 sub backrest
 {
@@ -86,8 +79,7 @@ my $common = ask(1, 'SELECT pg_walfile_name(pg_current_wal_lsn() - 2000000)');
 backrest(1, 'backup');
 ask(1, 'CHECKPOINT');
 ask(1, 'INSERT INTO t VALUES (0)');
-wait_until('standbys',
-	sub { ask(1, q{SELECT count(*) = 2 FROM quorum.replication WHERE direction = 'to' AND counted}) eq 't' });
+wait_for_answer('standbys', 1, q{SELECT count(*) = 2 FROM quorum.replication WHERE direction = 'to' AND counted}, 't');
 QuorumProcesses::suspend(split /\n/, ask(1, 'SELECT pid FROM pg_stat_replication'));
 ask(1, q{SELECT pg_logical_emit_message(false, 'x', 'diverged'), pg_switch_wal()});
 kill_node(1);
@@ -148,21 +140,8 @@ is(readlink(directory(1) . '/pg_wal'), "$base/wal", 'pg_wal stays a link');
 # ---- no disk space for a second copy ----
 
 {
-	local $ENV{LD_PRELOAD} = QuorumPreload::library('full_disk', <<"C");
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <sys/statvfs.h>
-#include <unistd.h>
-int statvfs(const char *path, struct statvfs *space)
-{
-	int result = ((int (*)(const char *, struct statvfs *)) dlsym(RTLD_NEXT, "statvfs"))(path, space);
-	if (result != 0)
-		return result;
-	if (access("pg_quorum/pgsql_tmp.rewind/damaged", F_OK) == 0)
-		space->f_bavail = 0;
-	return result;
-}
-C
+	local $ENV{LD_PRELOAD} = QuorumPreload::library('full_disk',
+		QuorumPreload::full_disk_code(q{access("pg_quorum/pgsql_tmp.rewind/damaged", F_OK) == 0}));
 	my $inode = (stat directory(1) . "/$file")[1];
 	unlike(clone_with($delta), qr/pg_basebackup/, 'the command also works without space for a copy');
 	is((stat directory(1) . "/$file")[1], $inode, 'it then works on the old files themselves');

@@ -5,7 +5,7 @@
 use QuorumTest;
 use QuorumAdvice;
 use JSON::PP;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT pg_ctl);
 use QuorumHttp;
 use QuorumProcesses;
 
@@ -16,12 +16,6 @@ my ($rc, $out, $err);
 sub on { my ($number, @arguments) = @_; return run_it('pg_quorum', @arguments, '-D', directory($number)); }
 sub page { return (http_get($http{ $_[0] }, '/status'))[1] // ''; }
 sub metric { return ((http_get($http{ $_[0] }, '/metrics'))[1] // '') =~ /^pg_quorum_cluster_health (\d)$/m ? $1 : -1; }
-
-sub pg_ctl
-{
-	my ($number, @arguments) = @_;
-	return run_it('pg_ctl', '-D', directory($number), '-l', directory($number) . '/server.log', @arguments);
-}
 
 sub wait_until_healthy
 {

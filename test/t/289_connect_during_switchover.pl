@@ -6,7 +6,6 @@
 
 use QuorumTest;
 use Fcntl qw(F_SETFD);
-use FindBin;
 use IO::Socket::INET;
 use List::Util qw(max);
 use QuorumRecipes;
@@ -36,14 +35,8 @@ my $cluster = do
 	local $ENV{LD_PRELOAD} = $clock->library;
 	QuorumCluster->new('connects', nodes => 3, conf => 'max_connections = ' . (3 * $count + 40));
 };
-my $program = PostgreSQL::Test::Utils::tempdir() . '/pool';
+my $program = $cluster->build_client('pool.c');
 my $leader = $cluster->leader;
-system(
-	'cc', '-o', $program,
-	"$FindBin::RealBin/../drill/pool.c",
-	'-I' . $leader->config_data('--includedir'),
-	'-L' . $leader->config_data('--libdir'), '-lpq') == 0
-  or die "gcc could not build the client\n";
 # Use an ordinary role, because a superuser's session does not wait for the new leader's promotion.
 $cluster->ask($leader, $_) for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app LOGIN', 'GRANT ALL ON pooled TO app';
 
@@ -140,8 +133,7 @@ kill 'KILL', $checkpointer;
 $cluster->wait_for_log($leader, qr/terminating any other active server processes|restarting in place/, $begun);
 $clock->normal;
 $cluster->wait_for_leader(not => $leader);
-$cluster->wait_until('the old leader lets clients in again',
-	sub { ($cluster->ask($leader, 'SELECT pg_is_in_recovery()') // '') eq 't' });
+$cluster->wait_for_answer('the old leader lets clients in again', $leader, 'SELECT pg_is_in_recovery()', 't');
 like(
 	$cluster->log_since($leader, $begun),
 	qr/all server processes terminated; reinitializing/,

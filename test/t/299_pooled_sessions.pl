@@ -6,7 +6,6 @@
 # clock runs at its normal speed.
 
 use QuorumTest;
-use FindBin;
 use List::Util qw(max);
 use QuorumRecipes;
 use QuorumSlowClock;
@@ -21,13 +20,7 @@ my $cluster = do
 	QuorumCluster->new('kept', nodes => 3, conf => 'max_connections = ' . (3 * $count + 40));
 };
 my $leader = $cluster->leader;
-my $program = PostgreSQL::Test::Utils::tempdir() . '/pool';
-system(
-	'cc', '-o', $program,
-	"$FindBin::RealBin/../drill/pool.c",
-	'-I' . $leader->config_data('--includedir'),
-	'-L' . $leader->config_data('--libdir'), '-lpq') == 0
-  or die "gcc could not build the client\n";
+my $program = $cluster->build_client('pool.c');
 # Use an ordinary role, because a superuser's session does not wait for the new leader's promotion.
 $cluster->ask($leader, $_) for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app LOGIN', 'GRANT ALL ON pooled TO app';
 

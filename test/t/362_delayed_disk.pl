@@ -7,26 +7,7 @@ use QuorumPreload;
 my $room = PostgreSQL::Test::Utils::tempdir() . '/room';
 
 # This library makes statvfs() report the number of free megabytes that is stored in the file $room.
-my $disk = QuorumPreload::library('room', <<"C");
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <errno.h>
-#include <stdio.h>
-#include <sys/statvfs.h>
-#include <unistd.h>
-int statvfs(const char *path, struct statvfs *space)
-{
-	int result = ((int (*)(const char *, struct statvfs *)) dlsym(RTLD_NEXT, "statvfs"))(path, space);
-	if (result != 0)
-		return result;
-	FILE *file = fopen("$room", "r");
-	unsigned long mb;
-	if (file != NULL && fscanf(file, "%lu", &mb) == 1)
-		space->f_bavail = mb * 1024 * 1024 / space->f_frsize;
-	if (file != NULL)
-		fclose(file);
-	return result;
-}
+my $disk = QuorumPreload::library('room', QuorumPreload::free_space_code($room) . <<"C");
 int ftruncate(int file, off_t length)
 {
 	if (access("$room.refuses", F_OK) == 0)
@@ -38,9 +19,7 @@ C
 sub has_room
 {
 	my ($mb) = @_;
-	open(my $out, '>', "$room.new") or die "$room: $!";
-	print $out $mb;
-	close $out;
+	write_file("$room.new", $mb);
 	rename "$room.new", $room;
 	return;
 }

@@ -17,12 +17,8 @@ $east->safe_psql('postgres', "SELECT quorum.add_member('n3', '127.0.0.1:$west->{
 
 sub command_on
 {
-	my ($node, @arguments) = @_;
-	my ($out, $err) = ('', '');
-
-	IPC::Run::run([ 'pg_quorum', @arguments, '-d', $node->connstr('postgres') ],
-		'>', \$out, '2>', \$err, IPC::Run::timeout(90));
-	return $out . $err . ($? >> 8);
+	my ($node, @words) = @_;
+	return output_within(90, 'pg_quorum', @words, '-d', $node->connstr('postgres'));
 }
 
 sub late_member

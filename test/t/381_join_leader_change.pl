@@ -2,7 +2,7 @@
 # names only the first leader.
 
 use QuorumTest;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT start_psql);
 use QuorumProcesses;
 
 my ($join, $said);
@@ -74,14 +74,7 @@ like(
 
 # ---- the join's session is terminated repeatedly during its initial checks -----------------------
 
-my $lock = IPC::Run::start(
-	[
-		'psql', '-XAtqw', '-d', "host=$sockets port=$port{1}[0] dbname=postgres",
-		'-c', 'BEGIN', '-c', 'LOCK pg_settings',
-		'-c', 'SELECT pg_sleep(300)'
-	],
-	'&>',
-	'/dev/null');
+my $lock = start_psql(1, 'postgres', 'BEGIN', 'LOCK pg_settings', 'SELECT pg_sleep(300)');
 wait_until('the lock', sub { is_true(1, q{SELECT true FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) });
 start_join(3);
 wait_until(

@@ -41,8 +41,7 @@ sub quiet_hour
 	$leader->safe_psql('postgres', 'CHECKPOINT');
 	for my $node ($cluster->followers)
 	{
-		$cluster->wait_until('a standby has replayed',
-			sub { ($cluster->ask($node, "SELECT pg_last_wal_replay_lsn() >= '$lsn'") // '') eq 't' });
+		$cluster->wait_for_answer('a standby has replayed', $node, "SELECT pg_last_wal_replay_lsn() >= '$lsn'", 't');
 		$cluster->ask($node, 'CHECKPOINT');
 	}
 	return;
@@ -108,22 +107,7 @@ like(
 sub command
 {
 	my (@arguments) = @_;
-	my ($out, $err) = ('', '');
-
-	IPC::Run::run(
-		[
-			'pg_quorum', @arguments,
-			'-h', join(',', map { $_->host } $late, $cluster->nodes),
-			'-p', join(',', map { $_->port } $late, $cluster->nodes)
-		],
-		'<',
-		\'',
-		'>',
-		\$out,
-		'2>',
-		\$err,
-		IPC::Run::timeout(60));
-	return $out . $err . ($? >> 8);
+	return output_within(60, 'pg_quorum', @arguments, QuorumDelayed::hosts($late, $cluster->nodes));
 }
 my $said = command('status');
 like($said, qr/^ healthy:.*^ n4 .* replays its WAL late .* data is .* old /ms, 'status says how old its data are')

@@ -3,7 +3,7 @@
 
 use QuorumTest;
 use QuorumArchive;
-use QuorumByCommand qw(:DEFAULT command_output);
+use QuorumByCommand qw(:DEFAULT command_output wait_for_answer);
 use QuorumPreload;
 use QuorumStrict without => ['final_reject'];    # it would hide the cluster-wide rules
 
@@ -15,25 +15,7 @@ note("SEED=$seed DAYS=$days ACCIDENTS=$accidents");
 sub one_of { return $_[ int(rand(@_)) ] }
 
 # This library makes statvfs() report the number of free megabytes in the file "room" of the data directory.
-my $disk = QuorumPreload::library('room', <<'C');
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <stdio.h>
-#include <sys/statvfs.h>
-int statvfs(const char *path, struct statvfs *space)
-{
-	int result = ((int (*)(const char *, struct statvfs *)) dlsym(RTLD_NEXT, "statvfs"))(path, space);
-	if (result != 0)
-		return result;
-	FILE *file = fopen("room", "r");
-	unsigned long mb;
-	if (file != NULL && fscanf(file, "%lu", &mb) == 1)
-		space->f_bavail = mb * 1024 * 1024 / space->f_frsize;
-	if (file != NULL)
-		fclose(file);
-	return result;
-}
-C
+my $disk = QuorumPreload::library('room', QuorumPreload::free_space_code('room'));
 local $ENV{LD_PRELOAD} = $disk;
 
 # ---- a cluster that is set up as the manual describes --------------------------------------------
@@ -150,8 +132,7 @@ my %kinds = (
 	'a full disk of the late member' => sub {
 		append_to_file(directory($late) . '/room', "70\n");
 		on_leader('SELECT pg_logical_emit_message(true, $$test$$, $$next$$)');
-		wait_until('it has replayed all',
-			sub { (ask($late, 'SELECT count(*) FROM quorum.accidents(10)') // '') eq '0' });
+		wait_for_answer('it has replayed all', $late, 'SELECT count(*) FROM quorum.accidents(10)', '0');
 		unlink directory($late) . '/room';
 		wait_until('it is late again', sub { (ask($late, 'SELECT reason FROM quorum.status') // '') =~ /10h late/ });
 		$first = $next = @happened;

@@ -8,7 +8,7 @@ use IO::Select;
 use IO::Socket::INET;
 use List::Util qw(max);
 use POSIX ();
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT start_psql wait_for_answer);
 use QuorumQuery;
 use QuorumStrict admit => ['host all all 127.0.0.1/32 scram-sha-256'];
 use QuorumTicket;
@@ -157,19 +157,8 @@ sub failed_logins
 }
 
 on_leader("ALTER ROLE app SET quorum.connect_to = 'leader'");
-my $keeps_roles = IPC::Run::start(
-	[
-		'psql', '-XAtq', '-h', $sockets, '-p', $port{$leader}[0], '-d', 'postgres',
-		map { ('-c', $_) } 'BEGIN',
-		'ALTER ROLE quiet CONNECTION LIMIT 20',
-		'SELECT pg_sleep(100)'
-	],
-	'<',
-	\'',
-	'>',
-	\my $slept,
-	'2>',
-	\my $complaint);
+my $keeps_roles =
+  start_psql($leader, 'postgres', 'BEGIN', 'ALTER ROLE quiet CONNECTION LIMIT 20', 'SELECT pg_sleep(100)');
 wait_until(
 	'somebody changes a role, and does not end',
 	sub {
@@ -273,8 +262,8 @@ reads_on($near, 'readers prefer the zone of the member that they reached');
 my $kept = wire($near);
 my @frozen = QuorumProcesses::of(QuorumProcesses::postmaster_of(directory($near)));
 kill 'STOP', @frozen;
-wait_until('a standby that is not heard',
-	sub { return ask($leader, "SELECT reachable FROM quorum.members WHERE name = 'n$near'") eq 'f' });
+wait_for_answer('a standby that is not heard',
+	$leader, "SELECT reachable FROM quorum.members WHERE name = 'n$near'", 'f');
 my $asked = time();
 reads_on($far, '... which has to be healthy');
 cmp_ok(time() - $asked, '<', 20, '... or nobody tries it');    # each attempt on the frozen standby would take 5 s
@@ -282,8 +271,7 @@ is(client($far, 'app', 'INSERT INTO t VALUES (1) RETURNING i'), "1\n", 'a member
 kill 'CONT', @frozen;
 is(($kept->answer(time() + 20, QuorumQuery::simple('SELECT 7')))[0], '7', '... and its clients continue with it');
 undef $kept;
-wait_until('both standbys',
-	sub { return ask($leader, q{SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'}) == 2 });
+wait_for_answer('both standbys', $leader, q{SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'}, 2);
 
 # Wait until synchronous_standby_names is stable, because all settings of two sessions are compared below.
 wait_until('both are synchronous', sub { return ask($leader, 'SHOW synchronous_standby_names') =~ /,/ });
@@ -695,8 +683,8 @@ $session->{socket}->syswrite($bytes->("d1\n", 'c', 'S'));
 shown('active', 'a copy that is not over');
 ask($near, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'wire'});
 is(($session->message(time() + 20))[0], undef, 'who waits for an answer gets none from a member that ends the session');
-wait_until('the statement ends, too',
-	sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'wire'}) eq '0' });
+wait_for_answer('the statement ends, too',
+	$leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'wire'}, '0');
 $session = wire($near);
 
 # Execute can commit without a Sync, so a client that has only sent Flush waits for an answer too.
@@ -706,12 +694,8 @@ ask($near, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usenam
 is(($session->message(time() + 20))[0], undef, 'a client that waits after Flush gets no error');
 $session = wire($near);
 
-wait_until(
-	'a lost host leaves no lock behind',
-	sub {
-		return ask($leader, q{SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'ShareLock'}) eq
-		  '0';
-	});
+wait_for_answer('a lost host leaves no lock behind',
+	$leader, q{SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'ShareLock'}, '0');
 
 # If the client disconnects during a statement, the statement must still complete, as on a direct connection.
 my $vanishes = wire($near, 'far');
@@ -725,8 +709,9 @@ wait_until(
 	});
 undef $vanishes;
 $chief->answer(time() + 20, QuorumQuery::simple('SELECT pg_advisory_unlock(77)'));
-wait_until('a client that vanishes in a statement leaves the member',
-	sub { return ask($near, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
+wait_for_answer(
+	'a client that vanishes in a statement leaves the member', $near,
+	q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}, '0');
 wait_until(
 	'... and the leader',
 	sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE query ~ '77' AND usename = 'far'}) eq '0' }
@@ -756,8 +741,9 @@ wait_until(
 		return $full == 10;
 	});
 ask($near, 'SELECT pg_wal_replay_resume()');
-wait_until('a client that does not read holds up no replay',
-	sub { return ask($near, q{SELECT count(*) FROM pg_database WHERE datname = 'gone'}) eq '0' });
+wait_for_answer(
+	'a client that does not read holds up no replay', $near,
+	q{SELECT count(*) FROM pg_database WHERE datname = 'gone'}, '0');
 
 # ---- connection limits ---------------------------------------------------------------------------
 
@@ -843,8 +829,8 @@ unlike(log_of($leader), qr/cannot read pg_class/, '... and no login fails for la
 # ---- results for the lost host and the slow reader above -----------------------------------------
 
 is(join('', <$heard>), '20000000 ', 'a server that does not read for long ends no session');
-wait_until('a lost host leaves no session behind',
-	sub { return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}) eq '0' });
+wait_for_answer('a lost host leaves no session behind',
+	$leader, q{SELECT count(*) FROM pg_stat_activity WHERE usename = 'far'}, '0');
 
 # ---- a rotation, which ends all forwarded sessions -------------------------------------------------------
 
@@ -915,12 +901,8 @@ $near = $far if $near == $leader;
 $resting = wire($near);
 my $working = wire($near);
 $working->{socket}->syswrite(QuorumQuery::simple('SELECT pg_sleep(100)'));
-wait_until(
-	'a statement',
-	sub {
-		return ask($leader, q{SELECT count(*) FROM pg_stat_activity WHERE query ~ 'sleep.100' AND state = 'active'}) ==
-		  2;
-	});
+wait_for_answer('a statement', $leader,
+	q{SELECT count(*) FROM pg_stat_activity WHERE query ~ 'sleep.100' AND state = 'active'}, 2);
 kill_node($leader);
 like(($resting->message(time() + 20))[1] // 'nothing', qr/57P01/, 'a session at rest hears why it ends');
 is(($working->message(time() + 20))[0], undef, '... and one that waits for an answer does not');

@@ -5,20 +5,13 @@
 
 use QuorumTest;
 use QuorumStrict admit => ['host postgres app 127.0.0.1/32 trust'];
-use FindBin;
 use List::Util qw(sum0);
 use Time::HiRes qw(time);
 
 my ($changes, $count) = ($ENV{CHANGES} // 2, $ENV{SESSIONS} // 12);
 my $cluster = QuorumCluster->new('passed', nodes => 3, conf => 'max_connections = ' . (3 * $count + 40));
-my $program = PostgreSQL::Test::Utils::tempdir() . '/pool';
-my $drill = "$FindBin::RealBin/../drill";
+my $program = $cluster->build_client('pool.c', 'members.c');
 my $leader = $cluster->leader;
-system(
-	'cc', '-o', $program, "$drill/pool.c", "$drill/members.c",
-	'-I' . $leader->config_data('--includedir'),
-	'-L' . $leader->config_data('--libdir'), '-lpq') == 0
-  or die "gcc could not build the client\n";
 $cluster->ask($leader, $_) // die $cluster->{last_error}
   for 'CREATE TABLE pooled (id int)', 'CREATE ROLE app LOGIN', 'GRANT ALL ON pooled TO app',
   q{ALTER ROLE app SET quorum.connect_to = 'leader'};

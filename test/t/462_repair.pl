@@ -20,18 +20,7 @@ my $cold = $n1->safe_psql('postgres', "SELECT pg_relation_filepath('cold')");
 $cluster->wait_for_followers;
 
 # Invert some bytes of a file.  A second call restores them.
-sub flip
-{
-	my ($node, $file, $offset) = @_;
-
-	open(my $fh, '+<:raw', $node->data_dir . "/$file") or die "$file: $!";
-	seek($fh, $offset, 0);
-	read($fh, my $bytes, 64) == 64 or die "$file is too short";
-	seek($fh, $offset, 0);
-	print $fh ~$bytes;
-	close $fh or die "$file: $!";
-	return;
-}
+sub flip { my ($node, $file, $offset) = @_; return flip_bits($node->data_dir . "/$file", $offset, "\xff" x 64) }
 
 sub evidence { return $_[0]->data_dir . "/pg_quorum/pgsql_tmp.damage.$_[1]" }
 
@@ -152,22 +141,8 @@ unlink evidence($n1, 'page');
 
 # ---- too little disk space for both the old data and the clone -----------------------------------
 
-my $full_disk = QuorumPreload::library('full_at_boot', <<"C");
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <string.h>
-#include <sys/statvfs.h>
-#include <unistd.h>
-int statvfs(const char *path, struct statvfs *space)
-{
-	int result = ((int (*)(const char *, struct statvfs *)) dlsym(RTLD_NEXT, "statvfs"))(path, space);
-	if (result != 0)
-		return result;
-	if (strstr(path, "pgsql_tmp.rewind") != NULL && access("$flags/full", F_OK) == 0)
-		space->f_bavail = 0;
-	return result;
-}
-C
+my $full_disk = QuorumPreload::library('full_at_boot',
+	QuorumPreload::full_disk_code(qq{strstr(path, "pgsql_tmp.rewind") != NULL && access("$flags/full", F_OK) == 0}));
 $n3->stop;
 $n3->append_conf('postgresql.conf', "quorum.auto_clone = on\nquorum.auto_rewind = on");
 {
@@ -207,8 +182,7 @@ unlink grep { m{/[0-9A-F]{24}$} } glob($lost->data_dir . '/pg_wal/*');
 my $leader = $cluster->wait_for_leader(not => $lost);
 my ($standby) = grep { $_ != $lost && $_ != $leader } $cluster->nodes;
 $standby->stop;
-$cluster->wait_until('the end of the leadership',
-	sub { ($cluster->ask($leader, 'SELECT pg_is_in_recovery()') // '') eq 't' });
+$cluster->wait_for_answer('the end of the leadership', $leader, 'SELECT pg_is_in_recovery()', 't');
 $offset = $cluster->log_size($lost);
 $cluster->start_without_waiting($lost);
 ok($cluster->wait_for_log($lost, qr/waiting for a member from which to clone this one/, $offset),
@@ -374,8 +348,7 @@ for (1 .. 2)
 
 my $diverged = $leader;
 my @writers = $cluster->write_alone($diverged, 'INSERT INTO t VALUES (-1)');
-$cluster->kill_all($diverged);
-$leader = $cluster->wait_for_leader(not => $diverged);
+$leader = $cluster->fail_over($diverged);
 ($standby) = grep { $_ != $diverged && $_ != $leader } $cluster->nodes;
 $cluster->wait_for_followers($standby);
 

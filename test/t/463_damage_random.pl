@@ -5,7 +5,7 @@
 # only on its number, so SEED=n repeats it alone.  See docs/internals/long-tests.md.
 
 use QuorumTest;
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT must);
 use Digest::MD5 qw(md5);
 use File::Path qw(remove_tree);
 use List::Util qw(first min);
@@ -71,13 +71,6 @@ sub damage_file
 }
 
 # ---- the cluster ----
-
-sub must
-{
-	my ($rc, $out, $err) = run_it(@_);
-	die "@_: exit code $rc\n$out$err" if $rc != 0;
-	return $out;
-}
 
 # Run a query on a node.  Returns the result, or undef and the error.
 sub try_query { my ($node, $sql) = @_; return QuorumQuery::ask($sockets, $port{$node}[0], 'postgres', $sql, 20) }

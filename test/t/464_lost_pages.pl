@@ -36,15 +36,6 @@ sub check_data
 sub count_sound { return scalar(() = $_[0] =~ /ok n\d has every page that the other members have/g) }
 sub damage_of { return $cluster->ask($_[0], "SELECT pg_read_file('pg_quorum/pgsql_tmp.damage.page', 0, 200, true)") }
 
-sub write_file
-{
-	my ($node, $file, $offset, $bytes) = @_;
-
-	open(my $fh, '+<:raw', $node->data_dir . "/$file") or die "$file: $!";
-	seek($fh, $offset, 0) and print $fh $bytes and close $fh or die "$file: $!";
-	return;
-}
-
 # ---- privileges and arguments ----
 
 for my $call ('relation_files()', "report_lost_page('$cold', 1000)", 'wal_barrier()')
@@ -110,7 +101,7 @@ is( $cluster->ask(
 	'a page that was modified later is no evidence');
 
 # Append all-zero pages, as PostgreSQL does when it extends a relation by several pages.  They are not damage.
-write_file($n1, $cold, -s $n1->data_dir . "/$cold", "\0" x 16384);
+write_at($n1->data_dir . "/$cold", -s $n1->data_dir . "/$cold", "\0" x 16384);
 
 my $script = PostgreSQL::Test::Utils::tempdir() . '/load.sql';
 append_to_file($script, <<'SQL');
@@ -148,7 +139,8 @@ $cluster->wait_until('the end of the load',
 # ---- damage ----
 
 my $contents = slurp_file($n2->data_dir . "/$cold");
-for my $damage ([ 'a zeroed page', 3, sub { write_file($n2, $cold, 3 * 8192, "\0" x 8192) } ],
+for my $damage (
+	[ 'a zeroed page', 3, sub { write_at($n2->data_dir . "/$cold", 3 * 8192, "\0" x 8192) } ],
 	[ 'a truncated file', 5, sub { truncate($n2->data_dir . "/$cold", 5 * 8192 + 100) or die "truncate: $!" } ])
 {
 	my ($what, $block, $inflict) = @$damage;
@@ -164,14 +156,14 @@ for my $damage ([ 'a zeroed page', 3, sub { write_file($n2, $cold, 3 * 8192, "\0
 		qr/FAIL n2 has lost data: block $block of relation $cold is empty or missing, but n1 has it/,
 		"$what is found");
 	is(damage_of($n2), "block $block of relation $cold is invalid", '... and the standby is damaged');
-	write_file($n2, $cold, 0, $contents);
+	write_at($n2->data_dir . "/$cold", 0, $contents);
 }
 is(damage_of($n1), '', 'the leader is not damaged');
 $n2->safe_psql('postgres', 'SELECT quorum.clear_damage()');
 
 # initdb writes this index without WAL.
 my $catalog = $n1->safe_psql('postgres', "SELECT pg_relation_filepath('pg_ts_parser_oid_index')");
-write_file($n1, $catalog, 0, "\0" x 8192);
+write_at($n1->data_dir . "/$catalog", 0, "\0" x 8192);
 like(
 	check_data(),
 	qr/FAIL n1 has lost data: block 0 of relation $catalog /,
