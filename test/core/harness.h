@@ -52,6 +52,9 @@ typedef struct TestHost
 /* Node 1 of `voters` voters, in term 1, log at 1/1000, its log read. */
 extern void test_host_init(TestHost *host, int voters);
 
+/* ... which has told the core its facts. */
+extern void test_host_start(TestHost *host, int voters);
+
 /* The same host starts anew from this state. */
 extern void test_boot(TestHost *host, const QuorumHardState *hard);
 extern bool test_drive(TestHost *host, QuorumEvent *event);
@@ -60,9 +63,15 @@ extern bool test_facts(TestHost *host);
 extern bool test_message(TestHost *host, const QuorumMessage *message);
 extern bool test_peer(TestHost *host, QuorumEventType type, QuorumNodeId peer);
 
+/* An operator's request; if it is about a member, name is not NULL. */
+extern void test_admin(TestHost *host, QuorumAdmin admin, const char *name);
+
 /* A message of `type` from a peer whose log ends like ours. */
 extern QuorumMessage test_from(const TestHost *host, QuorumNodeId from, QuorumMessageType type,
 							   QuorumTerm term);
+
+/* Such a message arrives as it is. */
+extern void test_hear(TestHost *host, QuorumNodeId from, QuorumMessageType type, QuorumTerm term);
 
 /* Its answer to a heartbeat of this instant; flush = 0: it holds no WAL of that term. */
 extern QuorumMessage test_ack(const TestHost *host, QuorumNodeId from, QuorumTerm term,
@@ -72,6 +81,7 @@ extern const QuorumMessage *test_sent(const TestHost *host, QuorumMessageType ty
 /* What it says to whoever asks for a vote or a pre-vote. */
 extern QuorumVerdict test_answer(TestHost *host, const QuorumMessage *request);
 extern bool test_noted(const TestHost *host, QuorumNoteType type);
+extern bool test_acted(const TestHost *host, QuorumActionType type);
 
 /* Time passes until it asks for pre-votes, if it ever does. */
 extern void test_until_it_asks(TestHost *host);

@@ -38,9 +38,7 @@ switch_over(uint64_t second_backlog, uint64_t third_backlog, int index, QuorumHa
 {
 	static QuorumEvent event;
 
-	test_host_init(&host, 3);
-	test_become_leader(&host);
-	test_be_primary(&host, WAL_END);
+	test_lead(&host, WAL_END);
 	acknowledge(second_backlog, third_backlog);
 	memset(&event, 0, sizeof(event));
 	event.type = QUORUM_EVENT_ADMIN;
@@ -93,9 +91,7 @@ static uint64_t backlog;		/* of both standbys */
 static void
 lead_with_backlog(uint64_t bytes)
 {
-	test_host_init(&host, 3);
-	test_become_leader(&host);
-	test_be_primary(&host, WAL_END);
+	test_lead(&host, WAL_END);
 	backlog = bytes;
 	acknowledge(backlog, backlog);
 }
@@ -120,11 +116,8 @@ replay_for(int seconds, uint64_t bytes_per_s)
 static void
 request_handover(QuorumHandoverCause cause)
 {
-	static QuorumEvent event = {.type = QUORUM_EVENT_ADMIN};
-
-	event.u.admin = (QuorumAdmin) {.type = QUORUM_ADMIN_SWITCHOVER, .request_id = 1, .cause = cause,
-	.keeps_slots = true, .limit_us = 8000 * MS};
-	(void) test_drive(&host, &event);
+	test_admin(&host, (QuorumAdmin) {.type = QUORUM_ADMIN_SWITCHOVER, .request_id = 1, .cause = cause,
+	.keeps_slots = true, .limit_us = 8000 * MS}, NULL);
 }
 
 static bool
@@ -219,8 +212,7 @@ time_until_standing(uint64_t own_backlog, uint64_t other_backlog)
 {
 	QuorumMessage message;
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	message = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
 	message.gate_open = true;
 	message.gossip_count = 2;
@@ -399,8 +391,7 @@ unblocks_replay(QuorumLsn lsn, QuorumVerdict verdict, QuorumTime delay, bool man
 	host.node.config.manual_failover = manual;
 	host.facts.lacks = QUORUM_DEGRADED_STARTING;
 	(void) test_facts(&host);
-	message = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
-	(void) test_message(&host, &message);
+	test_hear(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
 	(void) test_peer(&host, QUORUM_EVENT_PEER_RESTARTED, 3);
 	(void) test_tick_at(&host, host.now.mono + delay);
 	message = test_from(&host, 2, QUORUM_MSG_PRE_VOTE_REPLY, 1);

@@ -97,8 +97,7 @@ data_of_a_follower(void)
 {
 	QuorumMessage beat;
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	beat = heartbeat(host.now.boot - 5, 2000);
 	(void) test_message(&host, &beat);
 	test_claim(host.view.shown_at == host.now.boot - 5 && host.view.shown_lsn == 2000,

@@ -9,8 +9,7 @@ static TestHost host;
 static QuorumMessage
 vote_request(void)
 {
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	return test_from(&host, 2, QUORUM_MSG_VOTE_REQUEST, 2);
 }
 

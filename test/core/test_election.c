@@ -11,8 +11,7 @@ static TestHost host;
 static QuorumMessage
 request_of(QuorumNodeId from, QuorumTerm term)
 {
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	return test_from(&host, from, QUORUM_MSG_VOTE_REQUEST, term);
 }
 
@@ -63,9 +62,8 @@ static void
 promises(void)
 {
 	QuorumMessage request = request_of(3, 2);
-	QuorumMessage beat = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, 1);
 
-	(void) test_message(&host, &beat);
+	test_hear(&host, 2, QUORUM_MSG_HEARTBEAT, 1);
 	test_claim(host.node.leader == 2, "a heartbeat is followed");
 	test_claim(test_answer(&host, &request) == QUORUM_REFUSED_PROMISE,
 			   "no vote while a leader may have its lease");
@@ -126,8 +124,7 @@ winning(void)
 			   host.acted[0].term == 2, "it promotes to the timeline of its term");
 	test_claim(!host.view.gate_open, "its gate is shut");
 
-	test_host_init(&host, 1);
-	(void) test_facts(&host);
+	test_host_start(&host, 1);
 	(void) test_tick_at(&host, host.now.mono + 1);
 	test_claim(host.node.role == QUORUM_ROLE_LEADER, "alone, a node elects itself at once");
 
@@ -260,8 +257,7 @@ slow_voter(void)
 	QuorumMessage request;
 	QuorumTime	start;
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	host.node.write_us = LEASE / 2;
 	request = test_from(&host, 2, QUORUM_MSG_VOTE_REQUEST, 2);
 	request.proposed_term = 2;
@@ -446,8 +442,7 @@ rival_requests(void)
 
 	follow_over_link(3, 0, 50, 0);
 	host.node.peers[1].verdict = QUORUM_REFUSED_NOT_READY;
-	request = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
-	(void) test_message(&host, &request);
+	test_hear(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
 	leader_resigns(QUORUM_RESIGN_POSTMASTER_DIED, QUORUM_NO_NODE);
 	request = pre_vote_request(2, 50);
 	test_claim(test_answer(&host, &request) == QUORUM_REFUSED_NOT_READY,

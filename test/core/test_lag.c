@@ -133,7 +133,6 @@ static void
 test_delayed_standby(void)
 {
 	QuorumMessage ack;
-	QuorumMessage query;
 
 	lead();
 	ack = reply(3, 2, 1100);
@@ -143,8 +142,7 @@ test_delayed_standby(void)
 	pass_time(SECOND);
 	flush(1200);
 	test_claim(reports(3, UNKNOWN, 3601 * SECOND + 1), "the age of a delayed standby grows after its report");
-	query = test_from(&host, 3, QUORUM_MSG_PRE_VOTE_REQUEST, 2);
-	(void) test_message(&host, &query);
+	test_hear(&host, 3, QUORUM_MSG_PRE_VOTE_REQUEST, 2);
 	test_claim(reports(3, UNKNOWN, 3601 * SECOND + 1), "... also if it then sends a message without an age");
 }
 

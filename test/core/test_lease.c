@@ -105,12 +105,9 @@ gates(void)
 static void
 step_downs(void)
 {
-	QuorumMessage beat;
-
 	serving_leader();
 	test_claim(host.view.gate_open, "a serving leader");
-	beat = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 3);
-	(void) test_message(&host, &beat);
+	test_hear(&host, 3, QUORUM_MSG_HEARTBEAT, 3);
 	test_claim(!host.view.gate_open && host.node.leader == 3, "follows the leader of a later term");
 	test_claim(host.calls[0] == 'F' && !host.fence.gate_may_stay_open,
 			   "and shuts its gate before all else");

@@ -28,8 +28,7 @@ test_follower(bool of_1_9)
 {
 	QuorumTime	heard_at;
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	heard_at = host.now.mono;
 	hear_leader(heard_at, of_1_9);
 	(void) test_tick_at(&host, heard_at + WAITED);

@@ -11,15 +11,9 @@ static TestHost host;
 static const QuorumOutcome *
 order(const char *name)
 {
-	static QuorumEvent event;
+	QuorumAdmin admin = {.type = QUORUM_ADMIN_ORDER, .request_id = 7, .limit_us = 2 * LEASE};
 
-	memset(&event, 0, sizeof(event));
-	event.type = QUORUM_EVENT_ADMIN;
-	event.u.admin.type = QUORUM_ADMIN_ORDER;
-	event.u.admin.request_id = 7;
-	event.u.admin.limit_us = 2 * LEASE;
-	snprintf(event.u.admin.name, sizeof(event.u.admin.name), "%s", name);
-	(void) test_drive(&host, &event);
+	test_admin(&host, admin, name);
 	return &host.node.outcome;
 }
 
@@ -41,8 +35,7 @@ beat_from(QuorumNodeId id, QuorumTerm term)
 static void
 follow(void)
 {
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	(void) beat_from(2, 1);
 }
 
@@ -72,8 +65,7 @@ where_it_is_given(void)
 	follow();
 	test_claim(order(host.node.hard.members.members[1].name)->refusal == QUORUM_REFUSAL_TARGET_LEADS,
 			   "who leads cannot be ordered to");
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	test_claim(order(third)->refusal == QUORUM_REFUSAL_NOT_LEADER, "without a leader there is nobody to go");
 }
 

@@ -53,12 +53,8 @@ lead(void)
 static QuorumRefusal
 ask(QuorumAdmin admin)
 {
-	static QuorumEvent event;
-
 	admin.request_id = ++last_request;
-	event.type = QUORUM_EVENT_ADMIN;
-	event.u.admin = admin;
-	(void) test_drive(&host, &event);
+	test_admin(&host, admin, NULL);
 	if (!host.node.outcome.failed)
 		pass(LEASE);
 	return host.node.outcome.failed ? host.node.outcome.refusal : QUORUM_REFUSAL_NONE;

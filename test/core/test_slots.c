@@ -43,16 +43,10 @@ lead(uint64_t second, uint64_t third)
 static QuorumNodeId
 hand_over(const char *name, bool keeps_slots)
 {
-	static QuorumEvent event;
+	QuorumAdmin admin = {.type = QUORUM_ADMIN_SWITCHOVER, .request_id = 1, .limit_us = 10 * LEASE,
+	.keeps_slots = keeps_slots};
 
-	memset(&event, 0, sizeof(event));
-	event.type = QUORUM_EVENT_ADMIN;
-	event.u.admin.type = QUORUM_ADMIN_SWITCHOVER;
-	event.u.admin.request_id = 1;
-	event.u.admin.limit_us = 10 * LEASE;
-	event.u.admin.keeps_slots = keeps_slots;
-	snprintf(event.u.admin.name, sizeof(event.u.admin.name), "%s", name);
-	(void) test_drive(&host, &event);
+	test_admin(&host, admin, name);
 	return host.node.transfer.target;
 }
 
@@ -172,8 +166,7 @@ stands_after(bool own_lacks, bool other_lacks)
 {
 	QuorumMessage message;
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	message = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
 	message.gate_open = true;
 	message.slots = SLOTS;

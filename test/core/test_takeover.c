@@ -55,11 +55,7 @@ wait_us(QuorumTime time)
 static void
 take_over(bool on)
 {
-	static QuorumEvent event;
-
-	event.type = QUORUM_EVENT_ADMIN;
-	event.u.admin = (QuorumAdmin) {.type = QUORUM_ADMIN_TAKE_OVER,.request_id = ++last_request,.on = on};
-	(void) test_drive(&host, &event);
+	test_admin(&host, (QuorumAdmin) {.type = QUORUM_ADMIN_TAKE_OVER,.request_id = ++last_request,.on = on}, NULL);
 }
 
 static void
@@ -182,8 +178,7 @@ shares_its_term(void)
 			   test_sent(&host, QUORUM_MSG_RESIGN) != NULL,
 			   "a leader that hears another one of its own term resigns, and lets its voters elect (F10)");
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	message = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, 2);
 	message.lease_us = LEASE;
 	(void) test_message(&host, &message);
@@ -195,8 +190,7 @@ shares_its_term(void)
 	host.facts.stream_term = 2;
 	host.facts.stream_flush = 1000;
 	(void) test_facts(&host);
-	message = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 2);
-	(void) test_message(&host, &message);
+	test_hear(&host, 3, QUORUM_MSG_HEARTBEAT, 2);
 	test_claim(test_sent(&host, QUORUM_MSG_HEARTBEAT_ACK)->stream_term == 0,
 			   "... nor tells it how much it has of that one's WAL");
 	message = test_from(&host, 3, QUORUM_MSG_MEMBERS, 2);
@@ -270,8 +264,7 @@ hears_of_later_set(void)
 {
 	QuorumMessage status;
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	wait_us(3 * LEASE);
 	status = test_from(&host, 3, QUORUM_MSG_STATUS, 19);
 	status.set_id = (QuorumSetId) {19, 7};

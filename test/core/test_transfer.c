@@ -9,12 +9,7 @@ static TestHost host;
 static bool
 stops(void)
 {
-	for (int i = 0; i < host.acted_count; i++)
-	{
-		if (host.acted[i].type == QUORUM_ACTION_HAND_OVER)
-			return true;
-	}
-	return false;
+	return test_acted(&host, QUORUM_ACTION_HAND_OVER);
 }
 
 static void
@@ -41,15 +36,9 @@ lead_with(bool also)
 static void
 pass_on(void)
 {
-	static QuorumEvent event;
+	QuorumAdmin admin = {.type = QUORUM_ADMIN_SWITCHOVER, .request_id = 1, .limit_us = 10 * LEASE};
 
-	memset(&event, 0, sizeof(event));
-	event.type = QUORUM_EVENT_ADMIN;
-	event.u.admin.type = QUORUM_ADMIN_SWITCHOVER;
-	event.u.admin.request_id = 1;
-	event.u.admin.limit_us = 10 * LEASE;
-	strcpy(event.u.admin.name, host.node.hard.members.members[1].name);
-	(void) test_drive(&host, &event);
+	test_admin(&host, admin, host.node.hard.members.members[1].name);
 	host.facts.wal_held = true;
 	(void) test_facts(&host);
 	acknowledge(2);
@@ -172,8 +161,7 @@ follow_until_another_stands(void)
 	message = test_from(&host, 3, QUORUM_MSG_RESIGN, 1);
 	message.resign = QUORUM_RESIGN_SHUTDOWN;
 	(void) test_message(&host, &message);
-	message = test_from(&host, 2, QUORUM_MSG_VOTE_REQUEST, 2);
-	(void) test_message(&host, &message);
+	test_hear(&host, 2, QUORUM_MSG_VOTE_REQUEST, 2);
 	host.facts.streaming = false;
 }
 
@@ -223,8 +211,7 @@ standing(void)
 	test_claim(stands(), "... for a moment");
 
 	boot_after_a_candidacy();
-	message = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, 1);
-	(void) test_message(&host, &message);
+	test_hear(&host, 2, QUORUM_MSG_HEARTBEAT, 1);
 	message = test_from(&host, 2, QUORUM_MSG_RESIGN, 1);
 	message.resign = QUORUM_RESIGN_HANDED_OVER;
 	message.node_id = 1;
@@ -238,10 +225,8 @@ see_handover_to_another_member(void)
 {
 	QuorumMessage message;
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
-	message = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
-	(void) test_message(&host, &message);
+	test_host_start(&host, 3);
+	test_hear(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
 	message = test_from(&host, 3, QUORUM_MSG_RESIGN, 1);
 	message.resign = QUORUM_RESIGN_HANDED_OVER;
 	message.node_id = 2;
@@ -276,27 +261,16 @@ head_start_of_successor(void)
 static bool
 rests(void)
 {
-	for (int i = 0; i < host.acted_count; i++)
-	{
-		if (host.acted[i].type == QUORUM_ACTION_REST)
-			return true;
-	}
-	return false;
+	return test_acted(&host, QUORUM_ACTION_REST);
 }
 
 /* Send node 1 an operator's request about the member with this index. */
 static void
 request(QuorumAdminType type, int index)
 {
-	static QuorumEvent event;
+	QuorumAdmin admin = {.type = type, .request_id = 1, .limit_us = 10 * LEASE};
 
-	memset(&event, 0, sizeof(event));
-	event.type = QUORUM_EVENT_ADMIN;
-	event.u.admin.type = type;
-	event.u.admin.request_id = 1;
-	event.u.admin.limit_us = 10 * LEASE;
-	memcpy(event.u.admin.name, host.node.hard.members.members[index].name, sizeof(event.u.admin.name));
-	(void) test_drive(&host, &event);
+	test_admin(&host, admin, host.node.hard.members.members[index].name);
 }
 
 /* Node 1 is asked to hand over while transactions run. */
@@ -435,13 +409,10 @@ lead_during_repair(bool by_deputy)
 static bool
 begins_switchover(QuorumHandoverCause cause, bool checked)
 {
-	static QuorumEvent event;
-
-	event.type = QUORUM_EVENT_ADMIN;
-	event.u.admin = (QuorumAdmin) {.type = QUORUM_ADMIN_SWITCHOVER, .request_id = 1,
+	QuorumAdmin admin = {.type = QUORUM_ADMIN_SWITCHOVER, .request_id = 1,
 	.limit_us = 10 * LEASE, .cause = cause, .keeps_slots = checked};
-	strcpy(event.u.admin.name, host.node.hard.members.members[1].name);
-	(void) test_drive(&host, &event);
+
+	test_admin(&host, admin, host.node.hard.members.members[1].name);
 	return test_noted(&host, QUORUM_NOTE_HAND_OVER);
 }
 

@@ -181,31 +181,26 @@ lead_without_two(void)
 static void
 going_on(void)
 {
-	QuorumMessage status;
-
 	lead_without_two();
 	test_claim(host.node.role == QUORUM_ROLE_LEADER, "one of two and the witness make a leader");
 	(void) test_peer(&host, QUORUM_EVENT_PEER_DEAD, 2);
 	test_claim(quorum_members_left_out(&host.node.hard.members) == 0,
 			   "nobody is left out before a majority stores the set of this term (M1)");
 	test_claim(host.view.sync.need == 1, "a commit needs the dead one");
-	status = test_from(&host, 3, QUORUM_MSG_STATUS, 2);
-	(void) test_message(&host, &status);
+	test_hear(&host, 3, QUORUM_MSG_STATUS, 2);
 	(void) test_tick_at(&host, quorum_next_deadline(&host.node));
 	test_claim(quorum_members_left_out(&host.node.hard.members) == 1,
 			   "then who is proved dead is left out at once (Y4)");
 	test_claim(quorum_members_left_out(&host.disk.members) == 1, "durably");
 	test_claim(host.view.sync.need == 1, "the old rule holds until the set is stored (M4)");
-	status = test_from(&host, 3, QUORUM_MSG_STATUS, 2);
-	(void) test_message(&host, &status);
+	test_hear(&host, 3, QUORUM_MSG_STATUS, 2);
 	test_claim(host.view.sync.need == 0 && test_noted(&host, QUORUM_NOTE_LEFT_OUT),
 			   "then commits go on");
 
 	lead_without_two();
 	host.node.config.strict = true;
 	(void) test_peer(&host, QUORUM_EVENT_PEER_DEAD, 2);
-	status = test_from(&host, 3, QUORUM_MSG_STATUS, 2);
-	(void) test_message(&host, &status);
+	test_hear(&host, 3, QUORUM_MSG_STATUS, 2);
 	(void) test_tick_at(&host, quorum_next_deadline(&host.node));
 	test_claim(host.node.role == QUORUM_ROLE_LEADER &&
 			   quorum_members_left_out(&host.node.hard.members) == 0,
@@ -235,8 +230,7 @@ unheard_of_set(void)
 	test_claim(host.node.role == QUORUM_ROLE_LEADER && host.view.sync.need == 0 &&
 			   !host.node.leading.gate_open && host.node.quorum_lsn == 0,
 			   "a leader alone with its set shuts its gate (M10)");
-	stored = test_from(&host, 3, QUORUM_MSG_STATUS, 2);
-	(void) test_message(&host, &stored);
+	test_hear(&host, 3, QUORUM_MSG_STATUS, 2);
 	test_claim(host.node.leading.gate_open && host.node.quorum_lsn == 1090,
 			   "until a majority stores it");
 }
@@ -322,8 +316,7 @@ who_was_removed(void)
 	static QuorumEvent force = {.type = QUORUM_EVENT_ADMIN};
 	QuorumMessage news;
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	news = test_from(&host, 2, QUORUM_MSG_MEMBERS, 1);
 	news.members = host.node.hard.members;
 	news.members.id.version++;
@@ -346,8 +339,7 @@ who_returns_removed(void)
 {
 	QuorumEvent event = {.type = QUORUM_EVENT_DISOWNED};
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	event.set_id = host.node.hard.members.id;
 	(void) test_drive(&host, &event);
 	test_claim(!test_noted(&host, QUORUM_NOTE_MEMBER_REMOVED),
@@ -376,8 +368,7 @@ helps_nobody_back(void)
 	QuorumMessage message;
 	const QuorumMessage *answer;
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	(void) test_drive(&host, &event);
 	test_claim(host.view.removed, "who was removed says so");
 	message = test_from(&host, 2, QUORUM_MSG_PRE_VOTE_REQUEST, 1);
@@ -389,8 +380,7 @@ helps_nobody_back(void)
 			   "... nor a vote");
 	answer = test_sent(&host, QUORUM_MSG_VOTE_REPLY);
 	test_claim(answer != NULL && answer->set_id.term == 12, "... and names the later set (F9)");
-	message = test_from(&host, 2, QUORUM_MSG_STATUS, 1);
-	(void) test_message(&host, &message);
+	test_hear(&host, 2, QUORUM_MSG_STATUS, 1);
 	answer = test_sent(&host, QUORUM_MSG_STATUS);
 	test_claim(answer != NULL && answer->set_id.term == 12, "... also to who asks for it");
 	message = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, 2);
@@ -417,8 +407,7 @@ helps_nobody_back(void)
 			   "who goes on behind that leader gets its vote (M10)");
 
 	/* The others go on without it. */
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	(void) test_drive(&host, &event);
 	(void) test_tick_at(&host, host.now.mono + 601 * INT64_C(1000000));
 	message = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, 2);
@@ -428,8 +417,7 @@ helps_nobody_back(void)
 	test_claim(host.node.leader == 2 && !host.view.removed,
 			   "who follows a leader again is a member like any other, and may stand");
 
-	test_host_init(&host, 3);
-	(void) test_facts(&host);
+	test_host_start(&host, 3);
 	test_until_it_asks(&host);
 	(void) test_vote(&host, 2, QUORUM_MSG_PRE_VOTE_REPLY, 2);
 	test_claim(host.node.role == QUORUM_ROLE_CANDIDATE, "one stands");

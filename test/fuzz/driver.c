@@ -56,6 +56,20 @@ quorum_assert_failed(const char *condition, const char *file, int line)
 	fuzz_failed(condition, file, line);
 }
 
+/* For the targets that have nothing to refuse. */
+__attribute__((weak)) size_t
+fuzz_refused(int number, uint8_t *bytes)
+{
+	return 0;
+}
+
+size_t
+fuzz_copy_text(const char *text, uint8_t *bytes)
+{
+	memcpy(bytes, text, strlen(text));
+	return strlen(text);
+}
+
 void
 fuzz_dice(uint64_t seed)
 {

@@ -43,6 +43,12 @@ extern size_t fuzz_refused(int number, uint8_t *bytes);
 
 extern _Noreturn void fuzz_failed(const char *condition, const char *file, int line);
 
+/* For seeds: copy the text of this number, without its NUL.  Returns its size; 0 after the last. */
+#define fuzz_text(texts, number, bytes) \
+	fuzz_copy_text((size_t) (number) < sizeof(texts) / sizeof(*(texts)) ? (texts)[number] : "", bytes)
+
+extern size_t fuzz_copy_text(const char *text, uint8_t *bytes);
+
 /* Reproducible numbers for seeds; anew with each fuzz_dice(). */
 extern void fuzz_dice(uint64_t seed);
 extern uint64_t fuzz_some(uint64_t low, uint64_t high);

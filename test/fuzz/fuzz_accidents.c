@@ -60,9 +60,6 @@ hash_create(const char *name, long count, const HASHCTL *info, int flags)
 {
 	HTAB	   *table = server_piece(sizeof(HTAB));
 
-	(void) name;
-	(void) count;
-	(void) flags;
 	table->key_size = info->keysize;
 	table->entry_size = info->entrysize;
 	return table;
@@ -98,7 +95,6 @@ hash_search(HTAB *table, const void *key, HASHACTION action, bool *found)
 void
 pgq_relnames_get_class_and_type_filenodes(Oid database, Oid *pg_class, Oid *pg_type)
 {
-	(void) database;
 	*pg_class = RelationRelationId;
 	*pg_type = TypeRelationId;
 }
@@ -106,35 +102,24 @@ pgq_relnames_get_class_and_type_filenodes(Oid database, Oid *pg_class, Oid *pg_t
 void
 pgq_relnames_on_class_insert(XLogReaderState *record, Oid database, BlockNumber block)
 {
-	(void) record;
-	(void) database;
-	(void) block;
 }
 
 void
 pgq_relnames_on_class_update(XLogReaderState *record, Oid database, BlockNumber old, BlockNumber block,
 						Oid relation)
 {
-	(void) record;
-	(void) database;
-	(void) old;
-	(void) block;
-	(void) relation;
 }
 
 /* Always false: the generated transactions contain at most one DDL command. */
 bool
 pgq_relnames_is_rewrite_not_drop(const xl_xact_parsed_commit *commit, const PgqRelFileLocator *files)
 {
-	(void) commit;
-	(void) files;
 	return false;
 }
 
 void
 pgq_relnames_invalidate_aborted_rows(TransactionId xid)
 {
-	(void) xid;
 }
 
 static const PgqRelFileLocator *touched;
@@ -144,8 +129,6 @@ void
 XLogRecGetBlockTag(XLogReaderState *record, uint8 id, PgqRelFileLocator *files, ForkNumber *fork,
 				   BlockNumber *block)
 {
-	(void) record;
-	(void) fork;
 	fuzz_require(id == 0);
 	*files = *touched;
 	*block = touched_block;
@@ -166,8 +149,6 @@ static int	removed_count;
 void
 ParseCommitRecord(uint8 info, xl_xact_commit *record, xl_xact_parsed_commit *parsed)
 {
-	(void) info;
-	(void) record;
 	memset(parsed, 0, sizeof(*parsed));
 	parsed->nsubxacts = 1;
 	parsed->subxacts = &savepoint;
@@ -178,8 +159,6 @@ ParseCommitRecord(uint8 info, xl_xact_commit *record, xl_xact_parsed_commit *par
 void
 ParseAbortRecord(uint8 info, xl_xact_abort *record, xl_xact_parsed_abort *parsed)
 {
-	(void) info;
-	(void) record;
 	memset(parsed, 0, sizeof(*parsed));
 	parsed->nsubxacts = savepoint != 0 ? 1 : 0;
 	parsed->subxacts = &savepoint;
@@ -209,8 +188,6 @@ pgq_accident_list_add(const PgqAccident *accident)
 void
 pgq_accident_list_extend_scanned_time_span(TimestampTz at, bool counts)
 {
-	(void) at;
-	(void) counts;
 }
 
 /* ---- Generating WAL records ------------------------------------------------------------------- */

@@ -73,10 +73,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		"archive_command=PGPASSFILE=/etc/pass tool http://a@b/ -u x %p"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }
 
 size_t
@@ -87,8 +84,5 @@ fuzz_refused(int number, uint8_t *bytes)
 		"archive_command=tool postgresql://a:b@c"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }

@@ -28,16 +28,12 @@ interrupted(void)
 char *
 file_read_text_if_exists(const char *path)
 {
-	(void) path;
 	return NULL;
 }
 
 bool
 run_program(const char *const *arguments, bool (*on_line) (const char *line, void *arg), void *arg)
 {
-	(void) arguments;
-	(void) on_line;
-	(void) arg;
 	return false;
 }
 
@@ -56,16 +52,12 @@ hear_program(const char *const *arguments, bool (*on_line) (const char *line, vo
 bool
 target_stops_before(const RecoveryTarget *target, const WalRecordInfo *record)
 {
-	(void) target;
-	(void) record;
 	return false;
 }
 
 bool
 target_stops_after(const RecoveryTarget *target, const WalRecordInfo *record)
 {
-	(void) target;
-	(void) record;
 	return false;
 }
 
@@ -152,10 +144,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		LINE("RESTORE_POINT START TIMELINE: 5"), LINE("BACKUP_END 0/2000028")
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }
 
 size_t
@@ -163,8 +152,5 @@ fuzz_refused(int number, uint8_t *bytes)
 {
 	static const char *const texts[] = {"START TIMELINE: 5", "pg_waldump: error: , lsn: 0/1, desc: COMMIT", "%p %f %% %r %x %"};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }

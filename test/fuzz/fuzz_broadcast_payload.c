@@ -96,10 +96,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		"\t(restart)\t7\t60 0\nbroken\n\n\t(secrets)\t\t1 00ff"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }
 
 size_t
@@ -107,8 +104,5 @@ fuzz_refused(int number, uint8_t *bytes)
 {
 	static const char *const texts[] = {"a\tb\tc", "\t\t1\tx\n", "work_mem = 5MB"};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }

@@ -38,28 +38,24 @@ static char *file;				/* contents of the simulated file; NULL = it does not exis
 bool
 file_exists(const char *path)
 {
-	(void) path;
 	return file != NULL;
 }
 
 bool
 file_permits(const char *path, int mode)
 {
-	(void) mode;
 	return file_exists(path);
 }
 
 char *
 file_read_text_if_exists(const char *path)
 {
-	(void) path;
 	return file != NULL ? pg_strdup(file) : NULL;
 }
 
 void
 file_write_durably_or_exit(const char *path, const char *text)
 {
-	(void) path;
 	file = pg_strdup(text);
 }
 
@@ -253,16 +249,5 @@ fuzz_seed(int number, uint8_t *bytes)
 		"\n/name\n"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
-}
-
-size_t
-fuzz_refused(int number, uint8_t *bytes)
-{
-	(void) number;
-	(void) bytes;
-	return 0;
+	return fuzz_text(texts, number, bytes);
 }

@@ -198,10 +198,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		"sslpassword=first password=p sslpassword=' the\\'last'", "options=-ca=\\\\\\\\ sslpassword=''"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }
 
 size_t
@@ -214,10 +211,7 @@ fuzz_refused(int number, uint8_t *bytes)
 	size_t		length;
 
 	if (number < (int) lengthof(texts))
-	{
-		memcpy(bytes, texts[number], strlen(texts[number]));
-		return strlen(texts[number]);
-	}
+		return fuzz_text(texts, number, bytes);
 	if (number > (int) lengthof(texts) + 1)
 		return 0;
 	/* a value that is too long, also if a later one overrides it */

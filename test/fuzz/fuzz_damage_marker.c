@@ -29,7 +29,6 @@ errcode_for_file_access(void)
 int
 errmsg(const char *fmt,...)
 {
-	(void) fmt;
 	abort();
 }
 

@@ -14,29 +14,23 @@
 bool
 pgq_delayed_reader_open(PgqWalReader *wal, XLogRecPtr from, XLogRecPtr limit)
 {
-	(void) wal;
-	(void) from;
-	(void) limit;
 	return false;
 }
 
 XLogReaderState *
 pgq_delayed_reader_next(PgqWalReader *wal)
 {
-	(void) wal;
 	return NULL;
 }
 
 void
 pgq_wal_reader_close(PgqWalReader *wal)
 {
-	(void) wal;
 }
 
 void
 pgq_broadcast_redo(XLogReaderState *record)
 {
-	(void) record;
 }
 
 static bool

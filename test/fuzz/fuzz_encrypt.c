@@ -46,8 +46,6 @@ char	   *pgq_secret_file = "secret";
 bool
 pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *why)
 {
-	(void) path;
-	(void) why;
 	memset(secrets, 0, sizeof(*secrets));
 	secrets->lines = secrets->count = 2;
 	for (int i = 0; i < 2; i++)

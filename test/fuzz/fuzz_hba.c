@@ -111,10 +111,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		PGQ_HBA_BEGIN "\n" PGQ_HBA_END "\n# mine\n" PGQ_HBA_BEGIN " \n" PGQ_HBA_END "\t\n", "local all all peer"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }
 
 size_t
@@ -124,8 +121,5 @@ fuzz_refused(int number, uint8_t *bytes)
 		"local all all peer\n" PGQ_HBA_BEGIN "\nhost a b 10.9.0.0/16 trust\n", "host a b 10.9.0.0/16 trust\n" PGQ_HBA_END "\n"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }

@@ -74,10 +74,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		"GET http://n1:8008/metrics?lag=1 HTTP/1.1\r\nContent-Length: 0\r\nConnection: close\r\n\r\nGET",
 	};
 
-	if (number >= (int) (sizeof(seeds) / sizeof(seeds[0])))
-		return 0;
-	memcpy(bytes, seeds[number], strlen(seeds[number]));
-	return strlen(seeds[number]);
+	return fuzz_text(seeds, number, bytes);
 }
 
 size_t
@@ -90,8 +87,5 @@ fuzz_refused(int number, uint8_t *bytes)
 		"POST / HTTP/1.1\r\n\r\n",
 	};
 
-	if (number >= (int) (sizeof(refused) / sizeof(refused[0])))
-		return 0;
-	memcpy(bytes, refused[number], strlen(refused[number]));
-	return strlen(refused[number]);
+	return fuzz_text(refused, number, bytes);
 }

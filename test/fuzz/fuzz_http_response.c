@@ -408,11 +408,3 @@ fuzz_seed(int number, uint8_t *bytes)
 	}
 	return used;
 }
-
-size_t
-fuzz_refused(int number, uint8_t *bytes)
-{
-	(void) number;
-	(void) bytes;
-	return 0;
-}

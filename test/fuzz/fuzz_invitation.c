@@ -196,11 +196,3 @@ fuzz_seed(int number, uint8_t *bytes)
 	bytes[1] = (uint8) (invite.node_id - 1);
 	return 2 + quorum_message_encode(&invite, bytes + 2, FUZZ_INPUT_MAX - 2);
 }
-
-size_t
-fuzz_refused(int number, uint8_t *bytes)
-{
-	(void) number;
-	(void) bytes;
-	return 0;
-}

@@ -122,11 +122,3 @@ fuzz_seed(int number, uint8_t *bytes)
 	memcpy(bytes, text, (size_t) size);
 	return (size_t) size;
 }
-
-size_t
-fuzz_refused(int number, uint8_t *bytes)
-{
-	(void) number;
-	(void) bytes;
-	return 0;
-}

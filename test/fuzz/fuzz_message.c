@@ -91,11 +91,3 @@ fuzz_seed(int number, uint8_t *bytes)
 				   number < QUORUM_MSG_INVITE_REPLY);
 	return quorum_message_encode(&message, bytes, FUZZ_INPUT_MAX);
 }
-
-size_t
-fuzz_refused(int number, uint8_t *bytes)
-{
-	(void) number;
-	(void) bytes;
-	return 0;
-}

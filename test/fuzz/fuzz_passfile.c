@@ -80,10 +80,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		"backup:*:*:*:theirs\n*:*:*:*:ours\n", "backup:*:*:*:theirs\n*:*:*:" ROLE ":ours"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }
 
 size_t
@@ -91,8 +88,5 @@ fuzz_refused(int number, uint8_t *bytes)
 {
 	static const char *const texts[] = {"#*:*:*:" ROLE ":x", "*:*:*:other:x\n", "*:*:" ROLE ":x"};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }

@@ -26,16 +26,12 @@ pid_t		PostmasterPid;
 int
 pgq_program_signal(bool (*is_meant) (pid_t pid), int signal)
 {
-	(void) is_meant;
-	(void) signal;
 	return 0;
 }
 
 void
 on_proc_exit(pg_on_exit_callback function, Datum arg)
 {
-	(void) function;
-	(void) arg;
 }
 
 static bool
@@ -77,10 +73,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		"host=pool1 port=6432 user=admin", "host=a;host=b ; host = 'c d' ;", "user='o\\'neil' host=::1\n"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }
 
 size_t
@@ -92,8 +85,5 @@ fuzz_refused(int number, uint8_t *bytes)
 		"port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;port=;"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }

@@ -83,10 +83,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		"18446744073709551615 2147483647 1 0\narchive_command\tcp\t%p\nx\t\nwithout_a_line\n"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }
 
 size_t
@@ -94,8 +91,5 @@ fuzz_refused(int number, uint8_t *bytes)
 {
 	static const char *const texts[] = {"max_connections\t100\n", "7 60\nmax_connections\t100\n"};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }

@@ -56,16 +56,5 @@ fuzz_seed(int number, uint8_t *bytes)
 		"relation 1663/5/16384\nrelation 1664/0/1260\n"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
-}
-
-size_t
-fuzz_refused(int number, uint8_t *bytes)
-{
-	(void) number;
-	(void) bytes;
-	return 0;
+	return fuzz_text(texts, number, bytes);
 }

@@ -97,11 +97,3 @@ fuzz_seed(int number, uint8_t *bytes)
 	}
 	return used;
 }
-
-size_t
-fuzz_refused(int number, uint8_t *bytes)
-{
-	(void) number;
-	(void) bytes;
-	return 0;
-}

@@ -98,10 +98,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		"[fe80::1%eth0]:1", "a.b-c_d:1"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }
 
 size_t
@@ -118,8 +115,5 @@ fuzz_refused(int number, uint8_t *bytes)
 		memcpy(bytes + QUORUM_HOST_SIZE, ":1", 2);
 		return QUORUM_HOST_SIZE + 2;
 	}
-	if (number > (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }

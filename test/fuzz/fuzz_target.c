@@ -22,16 +22,12 @@ program(const char *name)
 bool
 ask_program(const char *const *arguments, char **answer)
 {
-	(void) answer;
 	return strspn(strchr(arguments[10], '=') + 1, "0123456789-:.+ ") == strlen(strchr(arguments[10], '=') + 1);
 }
 
 bool
 run_program(const char *const *arguments, bool (*on_line) (const char *line, void *arg), void *arg)
 {
-	(void) arguments;
-	(void) on_line;
-	(void) arg;
 	return true;
 }
 
@@ -56,7 +52,6 @@ interrupted(void)
 bool
 check_no_newline(const char *what, const char *value)
 {
-	(void) what;
 	return strpbrk(value, "\r\n") == NULL;
 }
 
@@ -80,8 +75,6 @@ settings_add(Settings *settings, const char *name, const char *value)
 static const char *
 nothing(const char *name, void *arg)
 {
-	(void) name;
-	(void) arg;
 	return "";
 }
 
@@ -171,10 +164,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		"backend> moment 2026-12-31 22:59:00.000000"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }
 
 /* Invalid inputs: a malformed time, a newline, and LSNs that are out of range. */
@@ -183,8 +173,5 @@ fuzz_refused(int number, uint8_t *bytes)
 {
 	static const char *const texts[] = {"25:00 o'clock", "a\nb", "123456789/0", "0/123456789"};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }

@@ -75,8 +75,6 @@ pgq_now_mono(void)
 int
 pgq_host_open(const char *path, int flags)
 {
-	(void) path;
-	(void) flags;
 	errno = ENOENT;
 	return -1;
 }
@@ -90,9 +88,6 @@ __wrap_recv(int fd, void *buffer, size_t size, int flags)
 int
 __wrap_connect(int fd, const struct sockaddr *address, socklen_t size)
 {
-	(void) fd;
-	(void) address;
-	(void) size;
 	errno = ECONNREFUSED;
 	return -1;
 }
@@ -111,7 +106,6 @@ pgq_host_wait(long timeout_ms, PgqSocketReady ready)
 {
 	uint32		events = node_link->sock.wanted & (PGQ_WRITABLE | (node_has_input() ? PGQ_READABLE : 0));
 
-	(void) timeout_ms;
 	pgq_socket_begin_dispatch();
 	node_link->sock.fresh = false;
 	if (node_link->phase != PGQ_LINK_CLOSED && events != 0)
@@ -122,7 +116,6 @@ pgq_host_wait(long timeout_ms, PgqSocketReady ready)
 void
 pgq_host_wait_forget(PgqSocket *sock)
 {
-	(void) sock;
 }
 
 void
@@ -174,14 +167,11 @@ on_connected(QuorumNodeId peer)
 static void
 on_peer(QuorumNodeId peer)
 {
-	(void) peer;
 }
 
 static void
 on_incarnation(QuorumNodeId peer, uint64 boot_nonce)
 {
-	(void) peer;
-	(void) boot_nonce;
 }
 
 static void

@@ -89,10 +89,7 @@ fuzz_seed(int number, uint8_t *bytes)
 		"name=w\naddress=host\nlease_duration=500\ndeath_proof=on\n"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }
 
 size_t
@@ -105,8 +102,5 @@ fuzz_refused(int number, uint8_t *bytes)
 		"name=w\naddress=h:1\nnothing\n"
 	};
 
-	if (number >= (int) lengthof(texts))
-		return 0;
-	memcpy(bytes, texts[number], strlen(texts[number]));
-	return strlen(texts[number]);
+	return fuzz_text(texts, number, bytes);
 }

@@ -9,17 +9,14 @@
  * Exit: 0 all good, 1 wrong usage, 2 liveness, 3 safety, 127 crash (an assertion).
  */
 #include <errno.h>
+#include <limits.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <sys/wait.h>
 #include <time.h>
-#include <unistd.h>
 
+#include "seeds.h"
 #include "sim.h"
-
-#define JOBS_MAX	64
 
 typedef struct Arguments
 {
@@ -42,16 +39,14 @@ typedef struct Arguments
 /* Shared between the jobs. */
 typedef struct Progress
 {
-	atomic_long next;			/* index of the next seed to run */
-	atomic_long done;
+	const Arguments *arguments;
+	Sim		   *sim;			/* each job has its own copy */
 	atomic_long failed[3];		/* liveness, safety, crash */
 	atomic_long commits;
 	atomic_long async;			/* asynchronous ones */
 	atomic_long async_lost;		/* those that a failover took back */
 	atomic_long elections;
 	atomic_long events;
-	atomic_long first_failed;	/* lowest index; LONG_MAX = none */
-	atomic_long running[JOBS_MAX];	/* index each job is at; -1 = none */
 } Progress;
 
 static void
@@ -147,18 +142,24 @@ parse(int argc, char **argv, Arguments *arguments)
 		usage();
 }
 
+static void
+draw_options(SimOptions *options, const Arguments *arguments, uint64_t seed)
+{
+	sim_options_draw(options, seed, arguments->duration);
+	if (arguments->zones)
+		sim_zones_draw(options, true);
+	if (arguments->sites)
+		sim_sites_draw(options);
+	else
+		sim_links_draw(options);
+}
+
 static SimVerdict
 run_seed(Sim *sim, const Arguments *arguments, uint64_t seed)
 {
 	SimOptions	options;
 
-	sim_options_draw(&options, seed, arguments->duration);
-	if (arguments->zones)
-		sim_zones_draw(&options, true);
-	if (arguments->sites)
-		sim_sites_draw(&options);
-	else
-		sim_links_draw(&options);
+	draw_options(&options, arguments, seed);
 	options.manual = arguments->manual;
 	options.broken = arguments->broken;
 	return sim_run(sim, &options);
@@ -189,13 +190,7 @@ tell_seed(const Arguments *arguments, uint64_t seed)
 	SimOptions	options;
 	SimVerdict	verdict;
 
-	sim_options_draw(&options, seed, arguments->duration);
-	if (arguments->zones)
-		sim_zones_draw(&options, true);
-	if (arguments->sites)
-		sim_sites_draw(&options);
-	else
-		sim_links_draw(&options);
+	draw_options(&options, arguments, seed);
 	sim_options_print(&options, stdout);
 	fflush(stdout);
 	if (arguments->log_notes)
@@ -225,115 +220,56 @@ tell_seed(const Arguments *arguments, uint64_t seed)
 
 /* ---- many seeds --------------------------------------------------------- */
 
-static void
-remember_failure(Progress *progress, long index)
+static bool
+work(long index, void *arg)
 {
-	long		first = atomic_load(&progress->first_failed);
+	Progress   *progress = arg;
+	Sim		   *sim = progress->sim;
+	uint64_t	seed = progress->arguments->base + (uint64_t) index;
+	SimVerdict	verdict = run_seed(sim, progress->arguments, seed);
 
-	while (index < first &&
-		   !atomic_compare_exchange_weak(&progress->first_failed, &first, index))
-		;
-}
-
-static void
-work(const Arguments *arguments, Progress *progress, int job)
-{
-	Sim		   *sim = sim_create();
-
-	sim->quiet = true;
-	for (;;)
-	{
-		long		index = atomic_fetch_add(&progress->next, 1);
-		SimVerdict	verdict;
-
-		if (index >= arguments->seeds)
-			break;
-		atomic_store(&progress->running[job], index);
-		verdict = run_seed(sim, arguments, arguments->base + (uint64_t) index);
-		atomic_fetch_add(&progress->done, 1);
-		atomic_fetch_add(&progress->commits, sim->oracle.acked);
-		atomic_fetch_add(&progress->async, sim->oracle.async_acked);
-		atomic_fetch_add(&progress->async_lost, sim->oracle.async_lost);
-		atomic_fetch_add(&progress->elections, sim->oracle.elections);
-		atomic_fetch_add(&progress->events, sim->events);
-		if (verdict == SIM_OK)
-			continue;
-		atomic_fetch_add(&progress->failed[verdict == SIM_LIVENESS ? 0 :
-										   verdict == SIM_SAFETY ? 1 : 2], 1);
-		remember_failure(progress, index);
-		if (!arguments->keep_going)
-			atomic_store(&progress->next, arguments->seeds);
-		else
-		{
-			printf("failed: seed=0x%llx %s %.150s\n",
-				   (unsigned long long) (arguments->base + (uint64_t) index),
-				   verdict_name(verdict), sim->why);
-			fflush(stdout);
-		}
-	}
-	atomic_store(&progress->running[job], -1);
-	sim_destroy(sim);
-}
-
-static Progress *
-share_progress(void)
-{
-	Progress   *progress = mmap(NULL, sizeof(Progress), PROT_READ | PROT_WRITE,
-								MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-
-	if (progress == MAP_FAILED)
-	{
-		perror("mmap");
-		exit(SIM_USAGE);
-	}
-	atomic_store(&progress->first_failed, INT64_MAX);
-	return progress;
+	atomic_fetch_add(&progress->commits, sim->oracle.acked);
+	atomic_fetch_add(&progress->async, sim->oracle.async_acked);
+	atomic_fetch_add(&progress->async_lost, sim->oracle.async_lost);
+	atomic_fetch_add(&progress->elections, sim->oracle.elections);
+	atomic_fetch_add(&progress->events, sim->events);
+	if (verdict == SIM_OK)
+		return true;
+	atomic_fetch_add(&progress->failed[verdict == SIM_LIVENESS ? 0 :
+									   verdict == SIM_SAFETY ? 1 : 2], 1);
+	if (progress->arguments->keep_going)
+		printf("failed: seed=0x%llx %s %.150s\n", (unsigned long long) seed, verdict_name(verdict),
+			   sim->why);
+	return false;
 }
 
 static SimVerdict
 run_seeds(const Arguments *arguments)
 {
-	Progress   *progress = share_progress();
+	Progress   *progress = seeds_share(sizeof(Progress));
+	SeedsResult result;
 	struct timespec begin;
 	struct timespec end;
 	double		seconds;
 
+	progress->arguments = arguments;
+	progress->sim = sim_create();
+	progress->sim->quiet = true;
 	(void) clock_gettime(CLOCK_MONOTONIC, &begin);
-	fflush(stdout);
-	for (int job = 0; job < arguments->jobs; job++)
-	{
-		atomic_store(&progress->running[job], -1);
-		if (fork() == 0)
-		{
-			work(arguments, progress, job);
-			fflush(stdout);
-			_exit(0);
-		}
-	}
-	for (int job = 0; job < arguments->jobs; job++)
-		(void) wait(NULL);
-	for (int job = 0; job < arguments->jobs; job++)
-	{
-		/* A job that died in the middle of a seed: the seed is to blame. */
-		if (atomic_load(&progress->running[job]) >= 0)
-		{
-			atomic_fetch_add(&progress->failed[2], 1);
-			remember_failure(progress, atomic_load(&progress->running[job]));
-		}
-	}
+	result = seeds_run(arguments->seeds, arguments->jobs, arguments->keep_going, work, progress);
 	(void) clock_gettime(CLOCK_MONOTONIC, &end);
+	sim_destroy(progress->sim);
 	seconds = (double) (end.tv_sec - begin.tv_sec) + (double) (end.tv_nsec - begin.tv_nsec) / 1e9;
 	printf("sim: seeds=%ld base=0x%llx seconds=%.1f liveness=%ld safety=%ld crash=%ld "
-		   "commits=%ld async=%ld async_lost=%ld elections=%ld events=%ld\n", atomic_load(&progress->done),
+		   "commits=%ld async=%ld async_lost=%ld elections=%ld events=%ld\n", result.done,
 		   (unsigned long long) arguments->base, seconds, atomic_load(&progress->failed[0]),
-		   atomic_load(&progress->failed[1]), atomic_load(&progress->failed[2]),
+		   atomic_load(&progress->failed[1]), atomic_load(&progress->failed[2]) + result.crashed,
 		   atomic_load(&progress->commits), atomic_load(&progress->async),
 		   atomic_load(&progress->async_lost), atomic_load(&progress->elections),
 		   atomic_load(&progress->events));
-	if (atomic_load(&progress->first_failed) == INT64_MAX)
+	if (result.first_failed == LONG_MAX)
 		return SIM_OK;
-	return tell_seed(arguments, arguments->base +
-					 (uint64_t) atomic_load(&progress->first_failed));
+	return tell_seed(arguments, arguments->base + (uint64_t) result.first_failed);
 }
 
 /* Same seed, same trace: twice in one process, so that leftovers would show. */

@@ -8,17 +8,14 @@
  * Exit status: 0 success, 1 usage error, 2 liveness violation, 3 safety violation, 127 assertion
  * failure.
  */
+#include <limits.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <sys/wait.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "cutover.h"
-
-#define JOBS_MAX	64
+#include "seeds.h"
 
 typedef struct Arguments
 {
@@ -34,14 +31,12 @@ typedef struct Arguments
 /* Counters in memory that all parallel jobs share. */
 typedef struct Progress
 {
-	atomic_long next;			/* index of the next seed to run */
-	atomic_long done;
+	const Arguments *arguments;
+	Cutover	   *cutover;		/* each job has its own copy */
 	atomic_long commands;
 	atomic_long finished;
 	atomic_long changes;
 	atomic_long rows;
-	atomic_long first_failed;	/* lowest index of a failed seed; LONG_MAX = none */
-	atomic_long running[JOBS_MAX];	/* index of each job's current seed; -1 = none */
 } Progress;
 
 static const char *const breaks[CUTOVER_BREAK_KINDS] = {"none", "held", "drain", "position", "join", "lock"};
@@ -174,84 +169,43 @@ tell_seed(const Arguments *arguments, uint64_t seed)
 
 /* ---- Running many seeds in parallel ------------------------------------- */
 
-static void
-remember_failure(Progress *progress, long index)
+static bool
+work(long index, void *arg)
 {
-	long		first = atomic_load(&progress->first_failed);
+	Progress   *progress = arg;
+	Cutover	   *cutover = progress->cutover;
+	uint64_t	seed = progress->arguments->base + (uint64_t) index;
+	SimVerdict	verdict = cutover_run(cutover, seed, progress->arguments->broken);
 
-	while (index < first &&
-		   !atomic_compare_exchange_weak(&progress->first_failed, &first, index))
-		;
-}
-
-static void
-work(const Arguments *arguments, Progress *progress, long job)
-{
-	Cutover	   *cutover = cutover_create();
-
-	cutover->sides[0].sim->quiet = cutover->sides[1].sim->quiet = true;
-	for (;;)
-	{
-		long		index = atomic_fetch_add(&progress->next, 1);
-		uint64_t	seed;
-
-		if (index >= arguments->seeds)
-			break;
-		atomic_store(&progress->running[job], index);
-		seed = arguments->base + (uint64_t) index;
-		if (cutover_run(cutover, seed, arguments->broken) != SIM_OK)
-		{
-			remember_failure(progress, index);
-			if (!arguments->keep_going)
-				atomic_store(&progress->next, arguments->seeds);
-			printf("failed: seed=0x%llx %.150s\n", (unsigned long long) seed, cutover_why(cutover));
-			fflush(stdout);
-		}
-		atomic_fetch_add(&progress->done, 1);
-		atomic_fetch_add(&progress->commands, cutover->commands);
-		atomic_fetch_add(&progress->finished, cutover->finished);
-		atomic_fetch_add(&progress->changes, cutover->changes);
-		atomic_fetch_add(&progress->rows, cutover->told_count);
-	}
-	atomic_store(&progress->running[job], -1);
+	if (verdict != SIM_OK)
+		printf("failed: seed=0x%llx %.150s\n", (unsigned long long) seed, cutover_why(cutover));
+	atomic_fetch_add(&progress->commands, cutover->commands);
+	atomic_fetch_add(&progress->finished, cutover->finished);
+	atomic_fetch_add(&progress->changes, cutover->changes);
+	atomic_fetch_add(&progress->rows, cutover->told_count);
+	return verdict == SIM_OK;
 }
 
 static SimVerdict
 run_seeds(const Arguments *arguments)
 {
-	Progress   *progress = mmap(NULL, sizeof(Progress), PROT_READ | PROT_WRITE,
-								MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	Progress   *progress = seeds_share(sizeof(Progress));
 	time_t		begun = time(NULL);
+	SeedsResult result;
 
-	if (progress == MAP_FAILED)
-		abort();
-	atomic_store(&progress->first_failed, INT64_MAX);
-	for (long job = 0; job < arguments->jobs; job++)
-	{
-		atomic_store(&progress->running[job], -1);
-		if (fork() == 0)
-		{
-			work(arguments, progress, job);
-			_exit(0);
-		}
-	}
-	for (long job = 0; job < arguments->jobs; job++)
-		(void) wait(NULL);
-	for (long job = 0; job < arguments->jobs; job++)
-	{
-		/* If a job crashed, count the seed that it was running as failed. */
-		if (atomic_load(&progress->running[job]) >= 0)
-			remember_failure(progress, atomic_load(&progress->running[job]));
-	}
+	progress->arguments = arguments;
+	progress->cutover = cutover_create();
+	progress->cutover->sides[0].sim->quiet = progress->cutover->sides[1].sim->quiet = true;
+	result = seeds_run(arguments->seeds, (int) arguments->jobs, arguments->keep_going, work, progress);
 	printf("cutover: seeds=%ld base=0x%llx seconds=%ld commands=%ld finished=%ld changes=%ld rows=%ld\n",
-		   atomic_load(&progress->done), (unsigned long long) arguments->base,
+		   result.done, (unsigned long long) arguments->base,
 		   (long) (time(NULL) - begun), atomic_load(&progress->commands),
 		   atomic_load(&progress->finished), atomic_load(&progress->changes),
 		   atomic_load(&progress->rows));
 	fflush(stdout);
-	if (atomic_load(&progress->first_failed) == INT64_MAX)
+	if (result.first_failed == LONG_MAX)
 		return SIM_OK;
-	return tell_seed(arguments, arguments->base + (uint64_t) atomic_load(&progress->first_failed));
+	return tell_seed(arguments, arguments->base + (uint64_t) result.first_failed);
 }
 
 int
