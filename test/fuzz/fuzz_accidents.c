@@ -16,9 +16,6 @@
 #include "../../src/features/delayed_standby/accident_scan.c"	/* NOLINT(bugprone-suspicious-include) */
 
 MemoryContext CurrentMemoryContext;
-sigjmp_buf *PG_exception_stack;
-ErrorContextCallback *error_context_stack;
-PgqDelayedShared    *pgq_delayed;
 
 #define TABLES		4
 #define WRITERS		4			/* concurrent transactions, each with one subtransaction */

@@ -12,55 +12,6 @@
 
 #include "fuzz.h"
 
-char *
-program(const char *name)
-{
-	return pg_strdup(name);
-}
-
-bool
-interrupted(void)
-{
-	return false;
-}
-
-/* Stub: behave as if no file existed. */
-char *
-file_read_text_if_exists(const char *path)
-{
-	return NULL;
-}
-
-bool
-run_program(const char *const *arguments, bool (*on_line) (const char *line, void *arg), void *arg)
-{
-	return false;
-}
-
-bool
-remove_tree(const char *path)
-{
-	return true;
-}
-
-bool
-hear_program(const char *const *arguments, bool (*on_line) (const char *line, void *arg), void *arg)
-{
-	return run_program(arguments, on_line, arg);
-}
-
-bool
-target_stops_before(const RecoveryTarget *target, const WalRecordInfo *record)
-{
-	return false;
-}
-
-bool
-target_stops_after(const RecoveryTarget *target, const WalRecordInfo *record)
-{
-	return false;
-}
-
 /* Check the parsing of a backup_label with this name, in the format of do_pg_backup_start(). */
 static void
 check_label(const char *name)

@@ -16,10 +16,6 @@
 #include "libpq-fe.h"
 
 char	   *pgq_conninfo;
-char	   *pgq_node_name;
-int			MyProcPid;
-pid_t		PostmasterPid;
-bool		process_shared_preload_libraries_in_progress;
 
 /* The usual one: none were noted. */
 void
@@ -28,14 +24,6 @@ pgq_database_list_load_candidates(PgqDatabaseList *databases, const char *prefer
 	(void) preferred;
 	databases->count = 1;
 	strlcpy(databases->names[0], "postgres", NAMEDATALEN);
-}
-
-/* No rewind is watched, so the state file is never read. */
-void
-pgq_state_read_members(QuorumMemberSet *members)
-{
-	(void) members;
-	abort();
 }
 
 static const char *const keywords[] = {

@@ -10,29 +10,6 @@
 
 #include "../../src/features/delayed_standby/apply_broadcast_on_receipt.c"	/* NOLINT(bugprone-suspicious-include) */
 
-/* Stubs: this target tests only the search, and decodes no WAL records. */
-bool
-pgq_delayed_reader_open(PgqWalReader *wal, XLogRecPtr from, XLogRecPtr limit)
-{
-	return false;
-}
-
-XLogReaderState *
-pgq_delayed_reader_next(PgqWalReader *wal)
-{
-	return NULL;
-}
-
-void
-pgq_wal_reader_close(PgqWalReader *wal)
-{
-}
-
-void
-pgq_broadcast_redo(XLogReaderState *record)
-{
-}
-
 static bool
 is_header(XLogRecPtr at)
 {

@@ -31,10 +31,6 @@ take(const char *text)
 #define RULES "host shop app 10.1.0.0/16 scram-sha-256\nhost all all 10.2.0.0/16 reject\n"
 
 char	   *DataDir = "/data";
-char	   *HbaFileName = "pg_hba.conf";
-int			MyProcPid = 1;
-sigjmp_buf *PG_exception_stack;
-ErrorContextCallback *error_context_stack;
 
 /* Return a malloc'd copy of the lines outside the managed block, each ending in a newline. */
 static char *

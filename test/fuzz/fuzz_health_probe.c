@@ -32,10 +32,6 @@ receive(char *into, size_t size)
 #define recv(sock, into, size, flags) receive((into), (size))
 #include "../../src/pg/worker/health_probe.c"	/* NOLINT(bugprone-suspicious-include) */
 
-int			PostPortNumber;
-char	   *Unix_socket_directories;
-PgqHealthShared *pgq_health_shared;
-
 /*
  * Parse a response in chunks of "parts" bytes, with the buffer prefilled with the byte "rest".  The
  * first input byte selects the probe method.

@@ -11,8 +11,6 @@
 #define trim trim_history
 #include "../../src/pg/base/history.c"
 
-char	   *pgq_node_name;
-
 /* The parts are the log, from its beginning, each behind the one before. */
 static void
 check_history(const PgqTimelines *history, TimeLineID tli)

@@ -17,9 +17,6 @@
 #define ROLE		"quorum_replicator"
 
 char	   *pgq_conninfo = "user=" ROLE " passfile=" FILE_NAME;
-char	   *pgq_node_name;
-
-bool		process_shared_preload_libraries_in_progress;
 
 /* Copy the lines that do not belong to ROLE into the buffer, and return their total length. */
 static size_t

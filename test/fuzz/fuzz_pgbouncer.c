@@ -16,24 +16,6 @@
 #define GUC_check_errdetail(...) ((void) 0)
 #include "../../src/pg/sql/pgbouncer_control.c"	/* NOLINT(bugprone-suspicious-include) */
 
-char	   *pgq_conninfo;
-bool		process_shared_preload_libraries_in_progress;
-volatile sig_atomic_t QueryCancelPending;
-volatile sig_atomic_t ProcDiePending;
-int			MyProcPid;
-pid_t		PostmasterPid;
-
-int
-pgq_program_signal(bool (*is_meant) (pid_t pid), int signal)
-{
-	return 0;
-}
-
-void
-on_proc_exit(pg_on_exit_callback function, Datum arg)
-{
-}
-
 static bool
 hides_nothing(const char *console)
 {

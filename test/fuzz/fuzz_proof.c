@@ -8,36 +8,6 @@
 
 #include "../../src/pg/stream/proof.c"
 
-ClientAuthentication_hook_type ClientAuthentication_hook;
-bool		am_walsender;
-int			MyProcPid;
-
-void
-pgq_walsender_reject_if_only_reserved_left(const struct Port *port)
-{
-	(void) port;
-}
-
-/* Whoever has proved who it is may be sent WAL early. */
-void
-pgq_early_send_wrap_pq_comm_methods(QuorumNodeId member)
-{
-	(void) member;
-}
-
-bool
-pgq_revocation_track_session(QuorumNodeId member)
-{
-	return member != QUORUM_NO_NODE;
-}
-
-/* There are no replication slots here. */
-void
-pgq_slots_end_previous_stream(QuorumNodeId id)
-{
-	(void) id;
-}
-
 /* As src/backend/utils/adt/encode.c, of an even number of digits that were looked at before. */
 uint64
 hex_decode(const char *text, size_t length, char *bytes)

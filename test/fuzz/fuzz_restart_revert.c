@@ -16,10 +16,7 @@
 #define pstrdup(text) memcpy(server_piece(strlen(text) + 1), (text), strlen(text) + 1)
 #include "../../src/pg/preflight/fallback_settings.c"	/* NOLINT(bugprone-suspicious-include) */
 
-MemoryContext CurrentMemoryContext;
 char	   *DataDir = "/data";
-sigjmp_buf *PG_exception_stack;
-ErrorContextCallback *error_context_stack;
 
 static bool
 is_same_text(const char *one, const char *other)

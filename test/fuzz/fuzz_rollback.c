@@ -7,9 +7,6 @@
 
 #include "../../src/pg/rejoin/rollback.c"
 
-int			pgq_rollback_keep_age;
-int			pgq_rollback_keep_size;
-
 static bool
 read_and_close(FILE *file, PgqRollback *rollback)
 {

@@ -13,17 +13,6 @@
 #undef SYNTAX_HINT
 #include "../../src/pg/base/guc.c"
 
-/* What the server is set to; nothing here looks at it. */
-int			PostPortNumber;
-bool		data_sync_retry;
-bool		enableFsync;
-bool		fullPageWrites;
-int			max_replication_slots;
-int			max_wal_senders;
-bool		process_shared_preload_libraries_in_progress;
-int			wal_level;
-bool		wal_log_hints;
-
 /* options.c */
 extern bool split_address(const char *address, char **host, int *port);
 extern bool valid_node_name(const char *name);

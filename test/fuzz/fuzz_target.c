@@ -26,30 +26,6 @@ ask_program(const char *const *arguments, char **answer)
 }
 
 bool
-run_program(const char *const *arguments, bool (*on_line) (const char *line, void *arg), void *arg)
-{
-	return true;
-}
-
-bool
-remove_tree(const char *path)
-{
-	return true;
-}
-
-bool
-hear_program(const char *const *arguments, bool (*on_line) (const char *line, void *arg), void *arg)
-{
-	return run_program(arguments, on_line, arg);
-}
-
-bool
-interrupted(void)
-{
-	return false;
-}
-
-bool
 check_no_newline(const char *what, const char *value)
 {
 	return strpbrk(value, "\r\n") == NULL;

@@ -118,11 +118,6 @@ pgq_host_wait_forget(PgqSocket *sock)
 {
 }
 
-void
-pgq_host_wait_stop(void)
-{
-}
-
 /* ---- Callbacks of the node under test ---------------------------------------- */
 
 static void

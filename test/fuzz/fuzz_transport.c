@@ -55,12 +55,6 @@ pgq_host_open(const char *path, int flags)
 	return -1;
 }
 
-uint64
-pgq_host_system_identifier(void)
-{
-	return self.system_identifier;
-}
-
 /* ---- what is heard ---------------------------------------------------------- */
 
 static void

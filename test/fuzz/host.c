@@ -65,8 +65,3 @@ pg_log_generic(enum pg_log_level level, enum pg_log_part part, const char *forma
 	pg_log_generic_v(level, part, format, args);
 	va_end(args);
 }
-
-void
-pg_logging_increase_verbosity(void)
-{
-}

@@ -34,18 +34,6 @@ pgq_now_mono(void)
 	return network.clock_us;
 }
 
-uint64
-pgq_now_boot(void)
-{
-	return network.clock_us;
-}
-
-uint64
-pgq_now_wall(void)
-{
-	return network.clock_us;
-}
-
 bool
 __wrap_pg_strong_random(void *bytes, size_t size)
 {
@@ -188,11 +176,6 @@ void
 pgq_host_wait_forget(PgqSocket *sock)
 {
 	(void) sock;
-}
-
-void
-pgq_host_wait_stop(void)
-{
 }
 
 void

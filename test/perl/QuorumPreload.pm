@@ -20,17 +20,52 @@ sub library
 	return "$directory/$name.so";
 }
 
-# Tells servers another time of day while one of these files is in their data directory.  With minute_has_passed
-# their processes that watch the archiver have waited for a minute more.
-sub clock
+# Return C code that adds the C expression $wall to the seconds of the time of day, and $monotonic to those of the
+# monotonic clock.  $code defines what they need.
+sub clock_code
 {
-	return library('clock', <<'C');
+	my ($code, $wall, $monotonic) = @_;
+
+	return <<"C";
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <string.h>
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
+$code
+/* Signal handlers read the clock too, and dlsym() could deadlock there.  So it is called only once. */
+int clock_gettime(clockid_t clock, struct timespec *now)
+{
+	static int (*next)(clockid_t, struct timespec *);
+	if (!next)
+		next = dlsym(RTLD_NEXT, "clock_gettime");
+	int result = next(clock, now);
+	if (clock == CLOCK_REALTIME)
+		now->tv_sec += $wall;
+	if (clock == CLOCK_MONOTONIC)
+		now->tv_sec += $monotonic;
+	return result;
+}
+int gettimeofday(struct timeval *restrict now, void *restrict zone)
+{
+	static int (*next)(struct timeval *, void *);
+	if (!next)
+		next = dlsym(RTLD_NEXT, "gettimeofday");
+	int result = next(now, zone);
+	now->tv_sec += $wall;
+	return result;
+}
+C
+}
+
+# Tells servers another time of day while one of these files is in their data directory.  With minute_has_passed
+# their processes that watch the archiver have waited for a minute more.
+sub clock
+{
+	my $waited = 'watches_archiver() && access("minute_has_passed", F_OK) == 0 ? 61 : 0';
+
+	return library('clock', clock_code(<<'C', 'AHEAD', $waited));
 #define AHEAD (access("clock_is_back", F_OK) == 0 ? -7200 : access("clock_is_ahead", F_OK) == 0 ? 7200 : \
 	access("clock_is_a_week_ahead", F_OK) == 0 ? 7 * 86400 : 0)
 static int watches_archiver(void)
@@ -40,28 +75,6 @@ static int watches_archiver(void)
 	if (!worker)
 		worker = dlsym(RTLD_DEFAULT, "MyBgworkerEntry");
 	return worker && *worker && strcmp(*worker, "pg_quorum archive") == 0;
-}
-/* Signal handlers read the clock too, and dlsym() could deadlock there.  So it is called only once. */
-int clock_gettime(clockid_t clock, struct timespec *now)
-{
-	static int (*next)(clockid_t, struct timespec *);
-	if (!next)
-		next = dlsym(RTLD_NEXT, "clock_gettime");
-	int result = next(clock, now);
-	if (clock == CLOCK_REALTIME)
-		now->tv_sec += AHEAD;
-	if (clock == CLOCK_MONOTONIC && watches_archiver() && access("minute_has_passed", F_OK) == 0)
-		now->tv_sec += 61;
-	return result;
-}
-int gettimeofday(struct timeval *restrict now, void *restrict zone)
-{
-	static int (*next)(struct timeval *, void *);
-	if (!next)
-		next = dlsym(RTLD_NEXT, "gettimeofday");
-	int result = next(now, zone);
-	now->tv_sec += AHEAD;
-	return result;
 }
 C
 }

@@ -1,6 +1,7 @@
 # Test that a delayed standby obtains its WAL from the leader, from another member or from the archive.
 
 use QuorumTest;
+use QuorumDelayed;
 use QuorumArchive;
 use QuorumStrict admit => ['host postgres reader 127.0.0.1/32 trust'];
 

@@ -7,14 +7,9 @@ use QuorumTest;
 use QuorumPreload;
 use Time::HiRes qw(time);
 
-my $shim = QuorumPreload::library('clock', <<'C');
-#define _GNU_SOURCE
-#include <dlfcn.h>
+my $shim = QuorumPreload::library('clock', QuorumPreload::clock_code(<<'C', 'wrong_by()', 0));
 #include <fcntl.h>
 #include <stdlib.h>
-#include <sys/time.h>
-#include <time.h>
-#include <unistd.h>
 static long
 wrong_by(void)
 {
@@ -26,25 +21,6 @@ wrong_by(void)
 		text[0] = 0;
 	close(fd);
 	return atol(text);
-}
-int clock_gettime(clockid_t clock, struct timespec *now)
-{
-	static int (*next)(clockid_t, struct timespec *);
-	if (!next)
-		next = dlsym(RTLD_NEXT, "clock_gettime");
-	int result = next(clock, now);
-	if (clock == CLOCK_REALTIME)
-		now->tv_sec += wrong_by();
-	return result;
-}
-int gettimeofday(struct timeval *restrict now, void *restrict zone)
-{
-	static int (*next)(struct timeval *, void *);
-	if (!next)
-		next = dlsym(RTLD_NEXT, "gettimeofday");
-	int result = next(now, zone);
-	now->tv_sec += wrong_by();
-	return result;
 }
 C
 local $ENV{LD_PRELOAD} = $shim;
