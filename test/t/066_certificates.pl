@@ -4,7 +4,7 @@
 
 use QuorumTest;
 use Cwd ();
-use QuorumByCommand;
+use QuorumByCommand qw(:DEFAULT must);
 use QuorumStrict admit => ['local replication all peer'];
 
 plan skip_all => 'openssl is not installed' if system('command -v openssl >/dev/null') != 0;
@@ -12,18 +12,10 @@ plan skip_all => 'openssl is not installed' if system('command -v openssl >/dev/
 my $work = PostgreSQL::Test::Utils::tempdir();
 my $started_in = Cwd::getcwd();
 
-sub succeeds
-{
-	my (@command) = @_;
-	my ($rc, $out, $err) = run_it(@command);
-	die "@command: $out$err" if $rc != 0;
-	return $out;
-}
-
 sub key_file { return directory($_[0]) . "/pgsql_tmp.quorum/$_[1]" }
-sub write_file { my ($path, $text) = @_; unlink $path; append_to_file($path, $text); chmod 0600, $path; return }
+sub write_private { my ($path, $text) = @_; unlink $path; append_to_file($path, $text); chmod 0600, $path; return }
 sub reload { ask($_, 'SELECT pg_reload_conf()') for @_; return }
-sub start { return succeeds('pg_ctl', '-D', directory($_[0]), '-l', directory($_[0]) . '/server.log', '-w', 'start') }
+sub start { return must('pg_ctl', '-D', directory($_[0]), '-l', directory($_[0]) . '/server.log', '-w', 'start') }
 
 sub warnings
 {
@@ -64,12 +56,11 @@ sub certify
 	my ($directory, $name) = @_;
 	my @key = qw(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes);
 
-	succeeds(
-		'openssl', 'req', '-x509', @key, '-keyout', "$work/ca.key",
-		'-out', "$work/root.crt", '-subj', '/CN=authority') if !-e "$work/ca.key";
+	must('openssl', 'req', '-x509', @key, '-keyout', "$work/ca.key", '-out', "$work/root.crt", '-subj', '/CN=authority')
+	  if !-e "$work/ca.key";
 	my $request =
-	  succeeds('openssl', 'req', @key, '-keyout', "$directory/server.key", '-subj', '/CN=' . ($name // '127.0.0.1'));
-	succeeds(
+	  must('openssl', 'req', @key, '-keyout', "$directory/server.key", '-subj', '/CN=' . ($name // '127.0.0.1'));
+	must(
 		\$request, 'openssl', 'x509', '-req',
 		'-CA', "$work/root.crt", '-CAkey', "$work/ca.key",
 		'-set_serial', 1 + int rand 1e9, '-out', "$directory/server.crt");
@@ -80,20 +71,20 @@ sub certify
 # ---- the root certificate derived from the secret -------------------------------------------
 
 my $secret = 'pgq2-secret:' . unpack 'H*', pack 'C*', 0 .. 31;
-write_file("$work/secret", "$secret\n");
-succeeds('pg_quorum', 'init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
+write_private("$work/secret", "$secret\n");
+must('pg_quorum', 'init', '--initdb', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
 	"--set=quorum.secret_file=$work/secret");
-succeeds('pg_quorum', 'join', place($_), @settings, "\@$token") for 2, 3;
+must('pg_quorum', 'join', place($_), @settings, "\@$token") for 2, 3;
 is_eventually(sub { streams(1) }, 2, 'with a secret of the user in format 2, all streams use TLS');
 is_eventually(sub { warnings(2) }, '', '... and check has no warning');
 
 # The expected public key was computed independently in Python, following RFC 5869 and FIPS 186-5.
 like(
-	succeeds('openssl', 'x509', '-in', key_file(2, 'root.crt'), '-noout', '-text') =~ s/[\s:]//gr,
+	must('openssl', 'x509', '-in', key_file(2, 'root.crt'), '-noout', '-text') =~ s/[\s:]//gr,
 	qr/pub043362c7a1f19be6e5c05e8f960e43173cad59c25cc183708cebfa6f091f621428/,
 	'the root has the known public key');
 like(
-	succeeds('openssl', 'x509', '-in', key_file(2, 'server.pem'), '-noout', '-dates'),
+	must('openssl', 'x509', '-in', key_file(2, 'server.pem'), '-noout', '-dates'),
 	qr/1970 GMT\n.*9999 GMT/,
 	'a certificate is valid from 1970 to 9999');
 is(scalar keys %{ { map { slurp_file(key_file($_, 'server.pem')) =~ /(-----BEGIN PRIVATE KEY.*)/s, 1 } 1 .. 3 } },
@@ -138,12 +129,12 @@ for my $case (
 	[ 'an interrupted move', sub { 1 } ],
 	[ 'a broken link', sub { symlink 'pgsql_tmp.quorum', $keys } ])
 {
-	succeeds('pg_ctl', '-D', directory(3), '-w', 'stop');
+	must('pg_ctl', '-D', directory(3), '-w', 'stop');
 	(unlink($keys) && $case->[1]->()) or die "$case->[0]: $!\n";
 	start(3);
 	ok(-l $keys && -s "$keys/pgpass" && copies_of_secret(3, 'pgsql_tmp') eq '', "a start repairs $case->[0]");
 }
-succeeds('pg_ctl', '-D', directory(3), '-w', 'stop');
+must('pg_ctl', '-D', directory(3), '-w', 'stop');
 (unlink($keys) && rename($moved, $keys) && mkdir($moved) && mkdir("$moved/obstacle")) or die "obstacle: $!\n";
 run_it('pg_ctl', '-D', directory(3), '-l', directory(3) . '/server.log', '-w', 'start');
 like(log_of(3), qr/FATAL: .*could not move directory/, 'a member does not start if it cannot move its keys');
@@ -154,7 +145,7 @@ wait_until('n3 streams again', sub { (ask(3, 'SELECT status FROM pg_stat_wal_rec
 
 # ---- a base backup -------------------------------------------------------------------------
 
-succeeds('pg_basebackup', '-D', directory(4), '-c', 'fast', '-h', $sockets, '-p', $port{1}[0]);
+must('pg_basebackup', '-D', directory(4), '-c', 'fast', '-h', $sockets, '-p', $port{1}[0]);
 my ($password) = slurp_file(key_file(1, 'pgpass')) =~ /([^:\n]+)$/;
 is((run_it('grep', '-rlF', '-e', substr($secret, 12), '-e', $password, '-e', 'PRIVATE KEY', directory(4)))[1],
 	'', 'a base backup has no secret, password or private key');
@@ -164,7 +155,7 @@ start(4);
 like(as_member(4, 'SELECT 1'), qr/certificate verify failed/, 'a server that runs on it cannot pose as a member');
 kill_node(4);
 append_to_file(directory(4) . '/postgresql.auto.conf', "shared_preload_libraries = ''\n");
-succeeds('rm', '-r', glob directory(4) . '/pgsql_tmp*');
+must('rm', '-r', glob directory(4) . '/pgsql_tmp*');
 start(4);
 is(ask(4, 'SHOW ssl'), 'off', 'it also starts without the library');
 kill_node(4);
@@ -175,7 +166,7 @@ my $next = 'pgq2-secret:' . 'ab' x 32;
 my $before = slurp_file(key_file(3, 'server.pem'));
 for my $lines ([ $secret, $next ], [ $next, $secret ], [$next])
 {
-	write_file($_, join '', map { "$_\n" } @$lines) for "$work/secret", key_file(2, 'secret'), key_file(3, 'secret');
+	write_private($_, join '', map { "$_\n" } @$lines) for "$work/secret", key_file(2, 'secret'), key_file(3, 'secret');
 	reload(1 .. 3);
 	wait_until(
 		'the roots',
@@ -198,7 +189,7 @@ like(
 	'... and the old token is useless');
 
 my %saved = map { $_ => slurp_file(key_file(3, $_)) } qw(secret pgpass);
-succeeds('rm', '-r', glob directory(3) . '/pgsql_tmp*');
+must('rm', '-r', glob directory(3) . '/pgsql_tmp*');
 like(
 	ask(3, q{SELECT string_agg(c::text, ' ') FROM quorum.check() c WHERE severity = 'error'}),
 	qr/secret file cannot be read/,
@@ -206,12 +197,12 @@ like(
 ok(wait_until('new certificates', sub { -e key_file(3, 'root.crt') && as_member(3, 'SELECT 1') eq "1\n" }),
 	'... and the member writes its certificates again');
 kill_node(3);
-succeeds('rm', '-r', glob directory(3) . '/pgsql_tmp*');
+must('rm', '-r', glob directory(3) . '/pgsql_tmp*');
 start(3);
 ok( wait_until('the reason', sub { (ask(3, 'SELECT reason FROM quorum.status') // '') =~ /secret/ }),
 	'a stopped member starts without the directory, and reports the missing secret');
 kill_node(3);
-write_file(key_file(3, $_), $saved{$_}) for keys %saved;
+write_private(key_file(3, $_), $saved{$_}) for keys %saved;
 start(3);
 wait_until('n3 streams', sub { streams(leader()) == 2 && as_member(3, 'SELECT 1') eq "1\n" });
 pass('... and works again with a copy of secret and password');
@@ -236,10 +227,10 @@ like(
 	warnings($own),
 	qr/every base backup contains the private key "server.key"/,
 	'... as well as the key in the data directory');
-succeeds('pg_quorum', 'switchover', "--to=n$own", '-D', directory($old));
+must('pg_quorum', 'switchover', "--to=n$own", '-D', directory($old));
 wait_until('streams from it', sub { streams($own) == 2 });
 pass('the others follow that member');
-succeeds('pg_quorum', 'token', '-D', directory($own), "--token-file=$token");
+must('pg_quorum', 'token', '-D', directory($own), "--token-file=$token");
 is((run_it('pg_quorum', 'uri', "--token=\@$token"))[0], 0, '... and a new token works');
 unlink map { directory($own) . "/server.$_" } qw(crt key);
 reload($own);
@@ -255,14 +246,14 @@ is_eventually(sub { warnings($third) }, '', 'verification returns when the certi
 for my $node (1 .. 3)
 {
 	certify(directory($node));
-	write_file(directory($node) . '/root.crt', slurp_file("$work/root.crt"));
+	write_private(directory($node) . '/root.crt', slurp_file("$work/root.crt"));
 	ask($node,
 		q{ALTER SYSTEM SET quorum.conninfo = 'user=quorum_replicator passfile=pg_quorum.pgpass sslmode=verify-full sslrootcert=root.crt'}
 	);
 }
 reload(1 .. 3);
 wait_until('verify-full', sub { (run_it('pg_quorum', 'uri', '-D', directory($own)))[1] =~ /&sslmode=verify-full$/ });
-succeeds('pg_quorum', 'token', '-D', directory($own), "--token-file=$token");
+must('pg_quorum', 'token', '-D', directory($own), "--token-file=$token");
 my @join = ('pg_quorum', 'join', place(5), @settings, "\@$token");
 like(
 	(run_it(@join))[2],
@@ -303,7 +294,7 @@ sub reload_warning
 sub encrypt_key
 {
 	my $key = directory(5) . '/server.key';
-	return write_file($key, succeeds(qw(openssl pkey -aes128 -passout pass:example -in), $key));
+	return write_private($key, must(qw(openssl pkey -aes128 -passout pass:example -in), $key));
 }
 ask(5, q{ALTER SYSTEM SET ssl_passphrase_command = 'echo example'});
 reload(5);
@@ -311,13 +302,13 @@ is(reload_warning(), 0, 'a renewed key without a passphrase needs no restart');
 certify(directory(5));
 encrypt_key();
 is_eventually(\&reload_warning, 1, '... but one with a passphrase does');
-succeeds('pg_ctl', '-D', directory(5), '-w', 'stop');
+must('pg_ctl', '-D', directory(5), '-w', 'stop');
 start(5);
 is_eventually(\&reload_warning, 0, '... which ends the warning');
 
 certify($work);
 like(
-	succeeds('pg_quorum', 'join', place(6), @settings, "\@$token"),
+	must('pg_quorum', 'join', place(6), @settings, "\@$token"),
 	qr/using "server.key" from the current directory.*is now a voter/s,
 	'join takes the files from the current directory');
 chdir $started_in or die "chdir: $!";
@@ -327,18 +318,18 @@ kill_node($_) for 1 .. 6;
 
 for my $node (1, 2)
 {
-	succeeds('rm', '-r', directory($node));
-	succeeds('initdb', '-N', '-A', 'trust', '-D', directory($node));
+	must('rm', '-r', directory($node));
+	must('initdb', '-N', '-A', 'trust', '-D', directory($node));
 	append_to_file(directory($node) . '/postgresql.conf',
 		"port = $port{$node}[0]\nunix_socket_directories = '$sockets'\n");
 }
 rename("$work/server.$_", "$work/ssl-cert-snakeoil.$_") or die "rename: $!" for qw(crt key);
 append_to_file(directory(1) . '/postgresql.conf',
 	"ssl = on\nssl_cert_file = '$work/ssl-cert-snakeoil.crt'\nssl_key_file = '$work/ssl-cert-snakeoil.key'\n");
-write_file(directory(2) . '/pg_quorum.secret', 'f' x 64 . "\n");
+write_private(directory(2) . '/pg_quorum.secret', 'f' x 64 . "\n");
 start($_) for 1, 2;
 like(
-	succeeds('pg_quorum', 'init', place(1), '--yes', '--restart', "--token-file=$token"),
+	must('pg_quorum', 'init', place(1), '--yes', '--restart', "--token-file=$token"),
 	qr/replaces the configured one, such as Debian's snakeoil/,
 	"init announces that it replaces Debian's certificate");
 is(ask(1, 'SHOW ssl_cert_file') . warnings(1), 'pgsql_tmp.quorum/server.pem', '... and does');
@@ -348,7 +339,7 @@ like(
 	join('', run_it('pg_quorum', 'init', place(2), '--yes', '--restart')),
 	qr/^1.*cannot create a cluster with the secret/s,
 	'init refuses a secret that can be guessed');
-write_file(directory(2) . '/pg_quorum.secret', "5be0c7319f4d82a6e13b70d9c58f246a\n");
+write_private(directory(2) . '/pg_quorum.secret', "5be0c7319f4d82a6e13b70d9c58f246a\n");
 like(
 	join('', run_it('pg_quorum', 'init', place(2), '--yes', '--restart', "--token-file=$token")),
 	qr/^1.*cannot create an encrypted cluster, because .* has the format of release 1\.3/s,
