@@ -40,9 +40,11 @@
 #define RETRY_INTERVAL_MS	20	/* while waiting for the canary to reload its configuration */
 
 #define CANARY_APPLY_SQL		"SELECT quorum.settings_trial($1)"
+
+/* Returns a row, after a short delay, if the session has loaded its configuration after time $1. */
 #define CONFIG_RELOADED_SQL \
-	"SELECT extract(epoch FROM pg_catalog.pg_conf_load_time()) OPERATOR(pg_catalog.*) 1000000" \
-	" OPERATOR(pg_catalog.>) $1::pg_catalog.numeric"
+	"SELECT pg_catalog.pg_sleep(0.02) WHERE extract(epoch FROM pg_catalog.pg_conf_load_time())" \
+	" OPERATOR(pg_catalog.*) 1000000 OPERATOR(pg_catalog.>) $1::pg_catalog.numeric"
 
 /*
  * Query that checks whether a base backup is running.  It needs no privileges, because every role
@@ -87,25 +89,9 @@ pgq_canary_connect(const char *conninfo, uint64 deadline)
 }
 
 /*
- * Return true if the session survives a pause and a short query.  This detects a statement or
- * idle-session timeout that is too short to be usable.
- */
-static bool
-can_run_query_after_pause(PGconn *conn, uint64 deadline)
-{
-	PGresult   *result;
-	bool		done;
-
-	pgq_latch_sleep(RETRY_INTERVAL_MS);
-	result = pgq_remote_query(conn, "SELECT pg_catalog.pg_sleep(0.02)", NULL, deadline);
-	done = PQresultStatus(result) == PGRES_TUPLES_OK;
-	PQclear(result);
-	return done;
-}
-
-/*
  * Test whether an ordinary connection to the member works after it has reloaded its
- * configuration.  On failure, the libpq error is stored in reason.
+ * configuration.  On failure, the libpq error is stored in reason.  The session pauses before and
+ * during its query, to detect an idle-session or statement timeout that is too short to be usable.
  *
  * prev_load_time is the member's pg_conf_load_time() before the change, in microseconds since the
  * Unix epoch.  We reconnect until a session shows a later load time.  If none does within
@@ -130,17 +116,15 @@ test_client_connection(const char *conninfo, const char *prev_load_time, char *r
 		PGconn	   *conn = pgq_canary_connect(as_client, deadline);
 		PGresult   *result = NULL;
 
+		pgq_latch_sleep(RETRY_INTERVAL_MS);
 		if (PQstatus(conn) == CONNECTION_OK)
 			result = pgq_remote_query(conn, CONFIG_RELOADED_SQL, prev_load_time, deadline);
-		ok = result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK;
-		loaded = ok && PQgetvalue(result, 0, 0)[0] == 't';
-		ok = ok && (!loaded || can_run_query_after_pause(conn, deadline));
+		ok = PQresultStatus(result) == PGRES_TUPLES_OK;
+		loaded = PQntuples(result) > 0;
 		if (!ok)
 			copy_single_line_reason(reason, PQerrorMessage(conn));
 		PQclear(result);
 		PQfinish(conn);
-		if (ok && !loaded)
-			pgq_latch_sleep(RETRY_INTERVAL_MS);
 	}
 	if (!ok)
 		return CANARY_CLIENTS_LOCKED_OUT;
