@@ -207,9 +207,8 @@ refresh_replication_password(ConnSpec *spec)
  * use that role.
  */
 static bool
-spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
+spec_use_replication_role(ConnSpec *spec, const LocalServer *server, const char *conninfo)
 {
-	char	   *conninfo = server_setting(server, "quorum.conninfo");
 	char	   *password = passfile_read_password(server->directory, REPLICATION_ROLE);
 	PQconninfoOption *options = conninfo != NULL ? PQconninfoParse(conninfo, NULL) : NULL;
 	bool		known = password != NULL ||
@@ -247,10 +246,10 @@ spec_use_replication_role(ConnSpec *spec, const LocalServer *server)
  * to be verified.
  */
 static char *
-spec_choose_tcp_host(ConnSpec *spec, const LocalServer *server)
+spec_choose_tcp_host(ConnSpec *spec, const LocalServer *server, const char *address)
 {
 	bool		is_own;
-	char	   *host = local_login_member_host(server, &is_own);
+	char	   *host = local_login_member_host(address, &is_own);
 	char	   *listen_host = server_tcp_host(server->directory);
 
 	if (host == NULL)
@@ -406,6 +405,8 @@ spec_check_local_server(const CommonOptions *common)
 static void
 spec_use_data_directory(ConnSpec *spec, const CommonOptions *common, const char *directory)
 {
+	static const char *const names[] = {"quorum.conninfo", "quorum.address", NULL};
+	char	   *values[lengthof(names)] = {NULL};
 	LocalServer server = {.directory = directory};
 	bool		as_member;
 	char	   *host = known_host;
@@ -420,7 +421,9 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common, const char 
 	/* In a sandbox, settings, locks and grants must be in the same database with and without -D. */
 	if (options_select_sandbox(&(CommonOptions) {0}) && getenv("PGDATABASE") != NULL)
 		spec->databases = psprintf("%s\n%s", getenv("PGDATABASE"), spec->databases);
-	as_member = common->username == NULL && spec_use_replication_role(spec, &server);
+	if (common->username == NULL)
+		server_settings(&server, names, values);
+	as_member = common->username == NULL && spec_use_replication_role(spec, &server, values[0]);
 	if (as_member || getenv("PGDATABASE") == NULL)
 		(void) connspec_advance_to_next_database(spec);
 	if (spec->local_is_down)
@@ -433,13 +436,13 @@ spec_use_data_directory(ConnSpec *spec, const CommonOptions *common, const char 
 		spec->fallback =
 			connspec_create_from_options(&(CommonOptions) {.host = host, .port = port}, NULL);
 		connspec_set_option(spec->fallback, "dbname", connspec_get_option(spec, "dbname"));
-		host = spec_choose_tcp_host(spec, &server);
+		host = spec_choose_tcp_host(spec, &server, values[1]);
 	}
 	else if (local_login_needs_tcp(directory, common->username, common->dbname != NULL ?
 								   common->dbname : connspec_get_option(spec, "dbname")))
 	{
 		spec_use_member_tls_options(spec, &server);
-		host = spec_choose_tcp_host(spec, &server);
+		host = spec_choose_tcp_host(spec, &server, server_setting(&server, names[1]));
 	}
 	connspec_set_option(spec, "host", host);
 	connspec_set_option(spec, "hostaddr", NULL);

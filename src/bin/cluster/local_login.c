@@ -67,13 +67,12 @@ try_login(const char *host, const char *port, const char *role, const char *dbna
 }
 
 /*
- * Return the host of the server's quorum.address, or NULL if it has none.  *is_own is set to
+ * Return the host in a value of quorum.address, or NULL if there is none.  *is_own is set to
  * whether that is this host.  Otherwise it may lead to another server, as in a copied directory.
  */
 char *
-local_login_member_host(const LocalServer *server, bool *is_own)
+local_login_member_host(const char *address, bool *is_own)
 {
-	char	   *address = server_setting(server, "quorum.address");
 	char	   *host;
 	int			quorum_port;
 
@@ -106,7 +105,7 @@ local_login_host(const char *directory, const char *role, const char *dbname, ch
 		try_login(best, *port, role, dbname) >= LOGIN_NEEDS_PASSWORD)
 		return best;
 	find_config_directory(&server);
-	tcp_hosts[0] = local_login_member_host(&server, &is_own);
+	tcp_hosts[0] = local_login_member_host(server_setting(&server, "quorum.address"), &is_own);
 	tcp_hosts[1] = server_tcp_host(directory);
 	for (int i = is_own ? 0 : 1; i < 2 && best_outcome != LOGIN_NOT_REJECTED; i++)
 	{

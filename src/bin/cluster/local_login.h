@@ -11,6 +11,6 @@ extern char *local_login_host(const char *directory, const char *role, const cha
 							  char **port);
 extern bool local_login_needs_tcp(const char *directory, const char *role, const char *dbname);
 extern bool local_login_set_options(CommonOptions *common, const char *directory);
-extern char *local_login_member_host(const LocalServer *server, bool *is_own);
+extern char *local_login_member_host(const char *address, bool *is_own);
 
 #endif							/* PGQ_LOCAL_LOGIN_H */
