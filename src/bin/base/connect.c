@@ -18,6 +18,9 @@ typedef struct OpenConnection
 	PGconn	   *conn;
 	pid_t		owner;			/* a forked child must not end its parent's sessions */
 	struct OpenConnection *next;
+	int			early_count;
+	const char *early_sql[EARLY_RESULTS_MAX];
+	PGresult   *early_results[EARLY_RESULTS_MAX];	/* NULL once it has been taken */
 } OpenConnection;
 
 static OpenConnection *open_connections = NULL;
@@ -32,6 +35,8 @@ forget_closed_connection(PGEventId event, void *info, void *arg)
 		return true;
 	while (*link != arg)
 		link = &(*link)->next;
+	for (int i = 0; i < (*link)->early_count; i++)
+		PQclear((*link)->early_results[i]);
 	*link = (*link)->next;
 	free(arg);
 	return true;
@@ -42,10 +47,39 @@ remember_connection(PGconn *conn)
 {
 	OpenConnection *entry = pg_malloc(sizeof(OpenConnection));
 
-	*entry = (OpenConnection) {conn, getpid(), open_connections};
+	*entry = (OpenConnection) {.conn = conn, .owner = getpid(), .next = open_connections};
 	open_connections = entry;
-	if (!PQregisterEventProc(conn, forget_closed_connection, "pg_quorum", entry))
+	if (!PQregisterEventProc(conn, forget_closed_connection, "pg_quorum", entry) ||
+		!PQsetInstanceData(conn, forget_closed_connection, entry))
 		pg_fatal("out of memory");
+}
+
+/* Keep the result of a query that was sent with the login, for the first caller that runs it. */
+void
+connect_store_early_result(const PGconn *conn, const char *sql, PGresult *result)
+{
+	OpenConnection *entry = PQinstanceData(conn, forget_closed_connection);
+
+	entry->early_sql[entry->early_count] = sql;
+	entry->early_results[entry->early_count++] = result;
+}
+
+/* Return the stored result of this query once, and otherwise NULL.  "conn" may be NULL. */
+PGresult *
+connect_take_early_result(const PGconn *conn, const char *sql)
+{
+	OpenConnection *entry = PQinstanceData(conn, forget_closed_connection);
+
+	for (int i = 0; entry != NULL && i < entry->early_count; i++)
+	{
+		PGresult   *result = entry->early_results[i];
+
+		if (strcmp(entry->early_sql[i], sql) != 0)
+			continue;
+		entry->early_results[i] = NULL;
+		return result;
+	}
+	return NULL;
 }
 
 /*

@@ -63,6 +63,7 @@ extern bool is_recovery_conflict(const PGconn *conn, const PGresult *result);
 extern bool is_superuser(const PGconn *conn);
 
 extern const char *result_field(const PGresult *result, int row, const char *column);
+extern int	result_find_row(const PGresult *result, const char *column, const char *value);
 extern bool is_true(const char *value);
 
 #endif							/* PGQ_QUERY_H */

@@ -92,7 +92,7 @@ fill_session_error(const Survey *survey, const Member *member, PgqMemberHealth *
 	bool		lacks_object = strcmp(code, "3D000") == 0 || strcmp(code, "3F000") == 0 ||
 		(strncmp(code, "42", 2) == 0 && strcmp(code, "42501") != 0);
 	const char *user = connspec_get_option(survey->spec, "user");
-	bool		rejects_member = rejects_only_us(member) && !survey->rotating_passwords &&
+	bool		rejects_member = rejects_only_us(member) && !survey->options.rotating_passwords &&
 		survey->spec->source == FROM_DIRECTORY && user != NULL &&
 		strcmp(user, REPLICATION_ROLE) == 0;
 

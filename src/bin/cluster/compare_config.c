@@ -89,8 +89,8 @@ append_name(const char *list, const char *name)
 }
 
 /* Return a query for one row, whose first columns correspond to comparisons[]. */
-static char *
-build_settings_query(void)
+char *
+compare_config_sql(void)
 {
 	PQExpBuffer sql = createPQExpBuffer();
 
@@ -265,7 +265,7 @@ compare_member_config(const Survey *survey, PGconn *const *conns, CheckCounts *r
 {
 	PGresult   *rows[MEMBERS_MAX];
 
-	query_in_parallel(conns, survey->count, build_settings_query(), survey->spec->timeout_ms, rows);
+	query_in_parallel(conns, survey->count, compare_config_sql(), survey->spec->timeout_ms, rows);
 	for (int i = 0; i < (int) lengthof(comparisons); i++)
 		compare_column(survey, rows, i, report);
 	check_http_ports(survey, rows, report);

@@ -8,6 +8,7 @@
 #include "bin/base/check_output.h"
 #include "member_survey.h"
 
+extern char *compare_config_sql(void);
 extern void compare_member_config(const Survey *survey, PGconn *const *conns, CheckCounts *report);
 
 #endif							/* PGQ_COMPARE_CONFIG_H */

@@ -7,6 +7,8 @@
 
 #include "member_survey.h"
 
+extern char *delegated_auth_fetch_proof(const char *server, int wait_ms);
+
 extern PGconn *delegated_auth_register_and_connect(const CommonOptions *common, char *conninfo,
 												   const char *password, char *server);
 

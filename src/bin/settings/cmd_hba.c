@@ -278,12 +278,14 @@ change_rules(const CommonOptions *common, const Survey *survey, HbaChange *chang
 	leader = leader_connect_for_admin_functions(common, &code);
 	if (leader == NULL)
 		return code;
-	stored = leader_execute_change(leader, rules_query.table_sql, 0, NULL, timeout_ms);
+	member_settings_poll_until_converged(survey, &rules_query, 0, &before);
+	stored = survey->leader != NULL ? before.rows[survey->leader - survey->members] : NULL;
+	if (stored == NULL)
+		stored = leader_execute_change(leader, rules_query.table_sql, 0, NULL, timeout_ms);
 	if (stored == NULL)
 		return EXIT_DEGRADED;
 	resolve_change(change, stored);
 	moves = needs_move(change, stored);
-	member_settings_poll_until_converged(survey, &rules_query, 0, &before);
 	if (!commit_change(leader, change, moves, timeout_ms))
 		return EXIT_DEGRADED;
 	PQfinish(leader);
@@ -408,5 +410,6 @@ cmd_hba(int argc, char **argv)
 		change.before = normalize_rule_argument(change.before);
 	if (change.before != NULL && change_has_rule(&change, change.before))
 		return refuse_usage("hba", "a rule cannot be placed before itself", NULL);
-	return change_rules(&common, survey_collect_or_exit(&common), &change);
+	return change_rules(&common, leader_survey_before_change(&common, rules_query.table_sql),
+						&change);
 }

@@ -20,6 +20,7 @@
 #define POLL_INTERVAL_MS		100
 #define RECONNECT_DELAY_MS		1000
 #define DELIVERY_TIMEOUT_MS		10000	/* the leader waits for other nodes within one statement */
+#define ROTATION_STEP_SQL		"SELECT quorum.get_rotation_step()"
 
 /* Progress messages, indexed by the step that all members have completed. */
 static const char *const step_messages[ROTATION_STEPS + 1] = {
@@ -73,8 +74,7 @@ query_rotation_steps(const Survey *survey, int *steps)
 
 	survey_get_connections(survey, conns);
 	pg_logging_set_level(PG_LOG_OFF);
-	query_in_parallel(conns, survey->count, "SELECT quorum.get_rotation_step()",
-					  survey->spec->timeout_ms, results);
+	query_in_parallel(conns, survey->count, ROTATION_STEP_SQL, survey->spec->timeout_ms, results);
 	pg_logging_set_level(level);
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -237,24 +237,27 @@ wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step,
 	int64		deadline = monotonic_ms() +
 		(seconds + 3 * link_allowance_seconds()) * INT64CONST(1000);
 	uint64		end = 0;
-	bool		waits_for_join;
+	bool		reconnects = step == ROTATION_STEPS;	/* that step terminates our sessions */
+	char	   *joining;
 	char	   *missing;
 
 	for (;;)
 	{
-		char	   *joining = step == 1 ? find_joining_host(*survey) : NULL;
-		char	   *undelivered = step > 0 ? deliver_secret(common, *survey) : NULL;
+		char	   *undelivered;
 
-		waits_for_join = joining != NULL;
+		if (reconnects)
+		{
+			survey_free(*survey);
+			*survey = survey_collect(common);
+		}
+		joining = step == 1 ? find_joining_host(*survey) : NULL;
+		undelivered = step > 0 ? deliver_secret(common, *survey) : NULL;
 		missing = joining != NULL ? joining :
 			undelivered != NULL ? undelivered : list_members_missing_step(*survey, step, &end);
 		if (missing == NULL || monotonic_ms() >= deadline || interrupted())
 			break;
 		pg_usleep(POLL_INTERVAL_MS * 1000);
-		if (joining == NULL && has_all_connections(*survey))
-			continue;
-		survey_free(*survey);
-		*survey = survey_collect(common);
+		reconnects = joining != NULL || !has_all_connections(*survey);
 	}
 	if (missing == NULL)
 	{
@@ -265,7 +268,7 @@ wait_for_step_on_members(const CommonOptions *common, Survey **survey, int step,
 	pg_log_error("the rotation is still waiting for: %s", missing);
 	pg_log_error_detail("%s", step == 0 || step == ROTATION_STEPS ? "The new credentials are in use." :
 						"The old secret and password remain valid until every member has the new ones.");
-	if (waits_for_join)
+	if (joining != NULL)
 		pg_log_error_hint("Run the same command again when the new member has joined. If no join is in "
 						  "progress, the process named above is left over from an earlier join. Terminate it with "
 						  "pg_terminate_backend() on the member that it copies from.");
@@ -409,7 +412,7 @@ static int
 run_rotation(const CommonOptions *common, const char *secret, int seconds, bool yes)
 {
 	CommonOptions rotating = *common;
-	Survey	   *survey = survey_collect_or_exit(common);
+	Survey	   *survey = leader_survey_before_change(common, ROTATION_STEP_SQL);
 	int			timeout_ms = change_timeout_ms(survey);
 	bool		resumed;
 	bool		started = true;

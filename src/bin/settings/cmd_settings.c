@@ -224,14 +224,19 @@ validate_change_on_members(const Survey *survey, const Change *change)
 	return validate_on_members(survey, change->member, "SELECT quorum.settings_try($1, $2)", 2, values);
 }
 
-/* Return true if the change sets or resets a parameter that takes effect only at server start. */
+/*
+ * Return true if the change sets or resets a parameter that takes effect only at server start.  The
+ * server that the user has named is usually the nearest one.
+ */
 static bool
 change_needs_restart(const Survey *survey, const Change *change)
 {
+	const Endpoint *named = &survey->endpoints.list[0];
 	const char *names[] = {build_array_literal(change->settings.names, change->settings.count),
 	build_array_literal(change->resets, change->reset_count)};
 
-	return query_value(survey->reference->conn, "SELECT name FROM pg_settings, unnest($1::text[] || $2::text[]) AS given"
+	return query_value(named->error == NULL ? named->conn : survey->reference->conn,
+					   "SELECT name FROM pg_settings, unnest($1::text[] || $2::text[]) AS given"
 					   " WHERE context = 'postmaster' AND lower(name) = lower(given)",
 					   2, names, survey->spec->timeout_ms) != NULL;
 }
@@ -400,8 +405,9 @@ restart_pending_members(const CommonOptions *common, Survey *survey)
 static int
 show_or_change_settings(const CommonOptions *common, Change *change)
 {
-	Survey	   *survey = survey_collect_or_exit(common);
 	bool		changes = change->settings.count + change->reset_count > 0;
+	Survey	   *survey = !changes ? survey_collect_or_exit(common) :
+		leader_survey_before_change(common, change->yes ? settings_query.table_sql : NULL);
 	MemberValues states;
 	PGconn	   *leader;
 	int			code = EXIT_DEGRADED;
