@@ -24,6 +24,8 @@ extern PGresult *query_checked(PGconn *conn, const char *sql, int count, const c
 extern bool query_command(PGconn *conn, const char *sql, int count, const char *const *values,
 						  int timeout_ms);
 
+extern PGresult *query_rows_if_possible(PGconn *conn, const char *sql, int timeout_ms);
+extern PGresult *get_last_result(PGconn *conn);
 extern PGresult *query_quietly(PGconn *conn, const char *sql, int timeout_ms);
 
 extern char *query_value(PGconn *conn, const char *sql, int count, const char *const *values,
@@ -64,6 +66,8 @@ extern bool is_superuser(const PGconn *conn);
 
 extern const char *result_field(const PGresult *result, int row, const char *column);
 extern int	result_find_row(const PGresult *result, const char *column, const char *value);
+extern bool result_rows_equal(const PGresult *one, int row, const PGresult *other, int other_row,
+							  const char *const *columns);
 extern bool is_true(const char *value);
 
 #endif							/* PGQ_QUERY_H */

@@ -201,11 +201,8 @@ compare_mappings(const Survey *survey, PGresult *const *mappings, int from, int 
 	for (int i = 0; i < PQntuples(mappings[from]); i++)
 	{
 		const char *mapping = PQgetvalue(mappings[from], i, 0);
-		bool		found = false;
 
-		for (int k = 0; k < PQntuples(mappings[to]) && !found; k++)
-			found = strcmp(mapping, PQgetvalue(mappings[to], k, 0)) == 0;
-		if (!found)
+		if (result_find_row(mappings[to], PQfname(mappings[to], 0), mapping) < 0)
 		{
 			WARN(report, "pg_ident.conf of %s lacks the mapping \"%s\" that %s has - clients that "
 						 "need it will be rejected if %s becomes the leader",

@@ -89,18 +89,10 @@ wait_for_console_response(PGconn *console, int64 deadline)
 static PGresult *
 run_console_command(PGconn *console, const char *sql)
 {
-	PGresult   *result = NULL;
-	PGresult   *next;
-
 	if (!PQsendQuery(console, sql) ||
 		!wait_for_console_response(console, monotonic_ms() + CONSOLE_TIMEOUT_MS))
 		return NULL;
-	while ((next = PQgetResult(console)) != NULL)
-	{
-		PQclear(result);
-		result = next;
-	}
-	return result;
+	return get_last_result(console);
 }
 
 /* Run a SHOW command on the admin console.  Returns its rows, or NULL after printing an error. */

@@ -11,8 +11,6 @@
 #include "bin/base/config_syntax.h"
 #include "bin/base/file_io.h"
 
-#define APPLY_TIMEOUT_MS	5000	/* how long to wait for the members to apply a change */
-
 /* The change requested on the command line. */
 typedef struct HbaChange
 {
@@ -123,8 +121,7 @@ has_same_finding(const PGresult *findings, const PGresult *rows, int row)
 {
 	for (int i = 0; findings != NULL && i < PQntuples(findings); i++)
 	{
-		if (strcmp(result_field(findings, i, "rule"), result_field(rows, row, "rule")) == 0 &&
-			strcmp(result_field(findings, i, "hidden_by"), result_field(rows, row, "hidden_by")) == 0)
+		if (result_rows_equal(findings, i, rows, row, (const char *[]) {"rule", "hidden_by", NULL}))
 			return true;
 	}
 	return false;
@@ -240,11 +237,8 @@ commit_change(PGconn *leader, const HbaChange *change, bool moves, int timeout_m
 	const char *sql = psprintf("SELECT quorum.%s(rule)%s FROM pg_catalog.unnest($1::pg_catalog.text[]) AS rule",
 							   change->adds ? "hba_add" : "hba_remove",
 							   moves ? ", quorum.hba_move(rule, $2)" : "");
-	PGresult   *result = leader_execute_change(leader, sql, moves ? 2 : 1, values, timeout_ms);
-	bool		done = result != NULL;
 
-	PQclear(result);
-	return done;
+	return leader_make_change(leader, sql, moves ? 2 : 1, values, timeout_ms);
 }
 
 /*

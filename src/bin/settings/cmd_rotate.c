@@ -289,9 +289,8 @@ start_step_on_leader(const CommonOptions *common, int step, int timeout_ms)
 
 	if (!open_leader_session(common, &code))
 		return code;
-	return result_check_and_clear(leader_execute_change(leader_session, "SELECT quorum.rotate($1)", 1, values,
-														timeout_ms + DELIVERY_TIMEOUT_MS)) ?
-		EXIT_FINE : EXIT_DEGRADED;
+	return leader_make_change(leader_session, "SELECT quorum.rotate($1)", 1, values,
+							  timeout_ms + DELIVERY_TIMEOUT_MS) ? EXIT_FINE : EXIT_DEGRADED;
 }
 
 /*

@@ -13,7 +13,6 @@
 #define RESETS_MAX			32
 #define ALL_ROLES			"all roles"	/* names a setting of ALTER ROLE ALL */
 #define ALIGNED_WIDTH_MAX	50	/* longer settings do not widen the other rows of the list */
-#define APPLY_TIMEOUT_MS	5000	/* how long to wait for the members to apply a change */
 #define SETTING_TEST_MS		1000	/* the leader runs a trial start for each setting */
 
 /* The change requested on the command line. */
@@ -345,14 +344,6 @@ warn_about_witness_settings(const Survey *survey, const Change *change)
 	}
 }
 
-/* Like leader_execute_change(), but return only whether the statement has succeeded. */
-static bool
-execute_change(PGconn *leader, const char *sql, int count, const char *const *values,
-			   int timeout_ms)
-{
-	return result_check_and_clear(leader_execute_change(leader, sql, count, values, timeout_ms));
-}
-
 /*
  * Apply all new values and resets in one transaction on the leader.  Without resets, that is a
  * single statement.  Returns false after printing an error.
@@ -365,8 +356,8 @@ commit_change(PGconn *leader, const Change *change, int timeout_ms)
 	bool		done = change->reset_count == 0 || query_command(leader, "BEGIN", 0, NULL, timeout_ms);
 
 	if (done && change->settings.count > 0)
-		done = execute_change(leader, "SELECT quorum.settings_set(name, value, $3)"
-							  " FROM unnest($1::text[], $2::text[]) AS given(name, value)", 3, settings, timeout_ms);
+		done = leader_make_change(leader, "SELECT quorum.settings_set(name, value, $3)"
+								  " FROM unnest($1::text[], $2::text[]) AS given(name, value)", 3, settings, timeout_ms);
 	for (int i = 0; done && i < change->reset_count; i++)
 	{
 		const char *reset[] = {change->resets[i], change->member};
@@ -375,9 +366,10 @@ commit_change(PGconn *leader, const Change *change, int timeout_ms)
 			printf("%s is not set%s%s\n", reset[0], change->member != NULL ? " for " : "",
 				   change->member != NULL ? change->member : "");
 		else
-			done = execute_change(leader, "SELECT quorum.settings_set($1, NULL, $2)", 2, reset, timeout_ms);
+			done = leader_make_change(leader, "SELECT quorum.settings_set($1, NULL, $2)", 2, reset, timeout_ms);
 	}
-	return done && (change->reset_count == 0 || execute_change(leader, "COMMIT", 0, NULL, timeout_ms));
+	return done &&
+		(change->reset_count == 0 || leader_make_change(leader, "COMMIT", 0, NULL, timeout_ms));
 }
 
 /*

@@ -17,11 +17,8 @@
  */
 #define REPLAY_TIMEOUT_MS	30000
 
-static bool
-nullable_strings_equal(const char *one, const char *other)
-{
-	return one == other || is_same_value(one, other);
-}
+/* The columns that identify a setting or rule. */
+static const char *const key_columns[] = {"name", "member", "value", NULL};
 
 /*
  * Look for row number "row" of the result "rows" (normally the leader's) in another member's
@@ -36,11 +33,7 @@ find_row(const PGresult *member_rows, const PGresult *rows, int row)
 	{
 		int			at = (row + i) % PQntuples(member_rows);
 
-		if (nullable_strings_equal(result_field(member_rows, at, "name"),
-								   result_field(rows, row, "name")) &&
-			nullable_strings_equal(result_field(member_rows, at, "member"),
-								   result_field(rows, row, "member")) &&
-			nullable_strings_equal(result_field(member_rows, at, "value"), result_field(rows, row, "value")))
+		if (result_rows_equal(member_rows, at, rows, row, key_columns))
 			return at;
 	}
 	return -1;
@@ -67,12 +60,7 @@ has_outdated_rows(const PGresult *member_rows, const PGresult *rows)
 static bool
 reports_missing_wal(const PGresult *member_rows)
 {
-	for (int row = 0; member_rows != NULL && row < PQntuples(member_rows); row++)
-	{
-		if (nullable_strings_equal(result_field(member_rows, row, "state"), "behind"))
-			return true;
-	}
-	return false;
+	return result_find_row(member_rows, "state", "behind") >= 0;
 }
 
 /*
@@ -101,7 +89,7 @@ member_settings_list_members_in_state(const Survey *survey, const MemberValues *
 	for (int i = 0; i < survey->count; i++)
 	{
 		if (states->rows[i] != NULL &&
-			nullable_strings_equal(get_row_state(states->rows[i], rows, row), state))
+			is_same_value(get_row_state(states->rows[i], rows, row), state))
 			appendPQExpBuffer(list, "%s%s", list->len > 0 ? ", " : "", survey->members[i].name);
 	}
 	return list->len > 0 ? list->data : NULL;
@@ -222,16 +210,15 @@ static PGresult *
 query_delayed_standby(const Survey *survey, PGconn *conn, const char *state_sql,
 					  const PGresult *rows)
 {
-	static const char *const columns[] = {"name", "member", "value"};
 	PQExpBuffer sql = createPQExpBuffer();
 	PGresult   *result;
 
 	appendPQExpBufferStr(sql, "WITH common (name, member, value) AS (VALUES ");
 	for (int row = 0; row < PQntuples(rows); row++)
 	{
-		for (size_t i = 0; i < lengthof(columns); i++)
+		for (int i = 0; key_columns[i] != NULL; i++)
 		{
-			const char *text = result_field(rows, row, columns[i]);
+			const char *text = result_field(rows, row, key_columns[i]);
 			char	   *literal = text != NULL ? PQescapeLiteral(conn, text, strlen(text)) : NULL;
 
 			appendPQExpBuffer(sql, "%s%s::text", i > 0 ? ", " : row > 0 ? "), (" : "(",
@@ -242,12 +229,9 @@ query_delayed_standby(const Survey *survey, PGconn *conn, const char *state_sql,
 	appendPQExpBuffer(sql, ")) SELECT name, member, value, CASE WHEN state = 'differs' AND NOT EXISTS"
 					  " (SELECT FROM quorum.status WHERE reason ~ '^replays its WAL ') THEN 'behind'"
 					  " ELSE state END AS state FROM (%s) AS own", state_sql);
-	result = query(conn, sql->data, 0, NULL, survey->spec->timeout_ms, NULL, NULL);
+	result = query_rows_if_possible(conn, sql->data, survey->spec->timeout_ms);
 	destroyPQExpBuffer(sql);
-	if (result != NULL && PQresultStatus(result) == PGRES_TUPLES_OK)
-		return result;
-	PQclear(result);
-	return NULL;
+	return result;
 }
 
 /*

@@ -9,6 +9,8 @@
 
 /* ---- query_member_settings.c ---------------------------------------------------- */
 
+#define APPLY_TIMEOUT_MS	5000	/* how long to wait for the members to apply a change */
+
 /*
  * The state of the cluster-wide settings or pg_hba.conf rules on each member.  The arrays are
  * indexed like Survey.members.  Each result has the columns name, member, value and state.
