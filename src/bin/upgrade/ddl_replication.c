@@ -53,8 +53,8 @@ ddl_replication_install(PGconn *conn)
 		"COMMIT"
 	};
 
-	char	   *other = sql_get_value(conn, "SELECT pubname FROM pg_catalog.pg_publication"
-									  " WHERE puballtables AND pubname !~ '^" UPGRADE_NAME "' LIMIT 1");
+	char	   *other = sql_get_value_or_exit(conn, "SELECT pubname FROM pg_catalog.pg_publication"
+											  " WHERE puballtables AND pubname !~ '^" UPGRADE_NAME "' LIMIT 1");
 
 	if (sql_get_value(conn, "SELECT 1 FROM pg_catalog.pg_event_trigger WHERE evtname = 'quorum_note_drop'") != NULL)
 		return true;

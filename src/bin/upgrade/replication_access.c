@@ -505,7 +505,7 @@ upgrade_role_drop(const UpgradeState *upgrade)
 
 	if (!upgrade_role_exists(upgrade))
 		return true;
-	if (sql_get_value(leader, "SELECT pg_catalog.to_regclass('quorum.hba_rules')") != NULL &&
+	if (sql_get_value_or_exit(leader, "SELECT pg_catalog.to_regclass('quorum.hba_rules')") != NULL &&
 		!sql_exec(leader, "SELECT quorum.hba_remove(rule) FROM quorum.hba_rules WHERE rule LIKE"
 				  " 'host % " UPGRADE_NAME " %'"))
 		return false;

@@ -88,9 +88,12 @@ bool
 sync_large_objects(PGconn *from, PGconn *to)
 {
 	PGresult   *rows;
+	char	   *too_many;
 	bool		done;
 
-	if (sql_get_value(from, TOO_MANY_LARGE_OBJECTS_SQL) != NULL)
+	if (!sql_get_optional_value(from, TOO_MANY_LARGE_OBJECTS_SQL, &too_many))
+		return false;
+	if (too_many != NULL)
 		return refuse("database \"%s\" has too many large objects to copy during the cutover, while clients wait",
 					  "Cancel this upgrade with --remove, then upgrade with --in-place.",
 					  PQdb(from));
