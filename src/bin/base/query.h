@@ -49,6 +49,8 @@ extern void query_each(PGconn *const *conns, int conn_count, const char *sql, in
 					   const char *const *values, int timeout_ms, PGresult **results);
 extern void query_in_parallel(PGconn *const *conns, int count, const char *sql, int timeout_ms,
 							  PGresult **results);
+extern void query_prefetch(PGconn *const *conns, int count, const char *const *statements,
+						   int timeout_ms);
 extern void report_sql_error(const PGresult *result);
 extern bool result_check_and_clear(PGresult *result);
 extern bool has_sqlstate(const PGresult *result, const char *sqlstate);

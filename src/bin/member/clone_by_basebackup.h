@@ -15,6 +15,11 @@
 /* Turns a line that a package has generated into a comment. */
 #define REPLACED_PREFIX "# replaced by pg_quorum join: "
 
+#define LOCATION_COLUMNS \
+	" current_setting('data_directory') AS directory, current_setting('config_file') AS config_file," \
+	" current_setting('hba_file') AS hba_file, current_setting('ident_file') AS ident_file"
+#define CONFIG_LOCATIONS_SQL "SELECT" LOCATION_COLUMNS
+
 /*
  * Location of a tablespace on the leader and on this host.  "name" is NULL for a
  * --tablespace-mapping that matches none of the leader's tablespaces.
@@ -74,6 +79,7 @@ extern bool clone_create_standby_from_base_backup(Clone *clone, const Token *tok
 extern bool clone_write_config_and_credentials(const Clone *clone, const Token *token);
 extern void clone_remove_join_marker(const Clone *clone);
 
+extern const char leader_settings_sql[];
 extern bool clone_read_leader_settings(Clone *clone, PGconn *leader);
 extern bool clone_find_unused_files(Clone *clone, PGconn *source);
 extern void clone_set_aside_file(const char *path);
@@ -88,6 +94,7 @@ extern void leader_rules_write(const Clone *clone, ConfigFile file, const char *
 
 /* ---- leader_config.c ---- */
 
+extern const char leader_config_sql[];
 extern bool leader_config_read(PGconn *conn);
 extern void leader_config_locate(Clone *clone, PGconn *conn);
 extern bool leader_config_check(const Clone *clone, Settings *inherited);

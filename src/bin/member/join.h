@@ -62,6 +62,7 @@ extern void join_leader_abandon_if_replaced(void *arg);
 
 /* ---- checks and clone sources ---- */
 
+extern void join_prefetch_from_leader(const Join *join, PGconn *leader);
 extern bool join_check_preconditions(const Join *join, const Survey *survey, PGconn *leader);
 
 extern void join_log_check_warnings_for_topic(const Join *join, const char *topic);

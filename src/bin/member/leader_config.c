@@ -54,7 +54,7 @@
 	" CASE WHEN current_setting('ssl')::bool THEN current_setting('ssl_cert_file') END AS certificate"
 
 /* Every member applies the cluster-wide settings itself.  An empty value is returned as NULL. */
-static const char configuration_sql[] =
+const char	leader_config_sql[] =
 "SELECT CASE WHEN source = 'auto' AND lower(name) IN (SELECT lower(s.name) FROM quorum.settings s)"
 " THEN 'cluster' ELSE source END AS source, name, coalesce(value, '') AS value, in_backup,"
 CERTIFICATE_COLUMN " FROM quorum.get_configuration()";
@@ -70,7 +70,7 @@ CERTIFICATE_COLUMN " FROM pg_settings"
 static struct
 {
 	PGresult   *rows;
-	bool		is_complete;	/* the rows are those of configuration_sql */
+	bool		is_complete;	/* the rows are those of leader_config_sql */
 	bool		has_own_certificate;	/* one that clients could verify */
 	Settings	files;			/* postgresql.conf and the files that it includes */
 	Settings	altered;		/* by ALTER SYSTEM */
@@ -156,7 +156,7 @@ is_copied(const Clone *clone)
 bool
 leader_config_read(PGconn *conn)
 {
-	PGresult   *rows = query(conn, configuration_sql, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
+	PGresult   *rows = query(conn, leader_config_sql, 0, NULL, STATEMENT_TIMEOUT_MS, NULL, NULL);
 	bool		is_complete = !has_sqlstate(rows, SQLSTATE_UNDEFINED_FUNCTION) &&
 		!has_sqlstate(rows, SQLSTATE_UNDEFINED_TABLE) &&
 		!has_sqlstate(rows, SQLSTATE_INSUFFICIENT_PRIVILEGE);

@@ -7,6 +7,12 @@
 
 #include "clone_by_basebackup.h"
 
+/* A relative location is that of an in-place tablespace, which is inside the data directory. */
+#define TABLESPACES_SQL \
+	"SELECT spcname AS name, l AS location FROM pg_catalog.pg_tablespace," \
+	" pg_catalog.pg_tablespace_location(oid) l WHERE l LIKE '/%'"
+#define WAL_DIRECTORY_SQL "SELECT quorum.get_wal_directory() AS path"
+
 extern bool target_dirs_read_leader_layout(Clone *clone, PGconn *leader);
 
 extern bool target_dirs_add_mapping(Clone *clone, const char *mapping);
