@@ -93,22 +93,20 @@ pgq_program_find(const char *name, char *path)
 	return access(path, X_OK) == 0;
 }
 
-bool
-pgq_program_run(const char *name, const char *const *arguments, const PgqProgramServer *server,
-				PgqProgramLineCallback line, void *arg)
+PgqProgram
+pgq_program_start(const char *name, const char *const *arguments, const PgqProgramServer *server)
 {
 	char		path[MAXPGPATH];
 	const char **argv;
 	int			ends[2];
 	pid_t		pid;
-	int			status;
 
 	if (!pgq_program_find(name, path) || pipe(ends) != 0)
 	{
 		ereport(LOG,
 				(errcode_for_file_access(),
 				 errmsg("could not execute \"%s\": %m", path)));
-		return false;
+		return (PgqProgram) {0};
 	}
 	argv = make_argv(path, arguments);
 	pid = pgq_program_fork();
@@ -123,14 +121,46 @@ pgq_program_run(const char *name, const char *const *arguments, const PgqProgram
 	{
 		ereport(LOG, (errmsg("could not fork: %m")));
 		close(ends[0]);
-		return false;
+		return (PgqProgram) {0};
 	}
-	status = read_output(name, ends[0], pid, server, line, arg);
-	close(ends[0]);
+	return (PgqProgram) {.name = name, .pid = pid, .output = ends[0]};
+}
+
+bool
+pgq_program_finish(PgqProgram *program, const PgqProgramServer *server,
+				   PgqProgramLineCallback line, void *arg)
+{
+	int			status;
+
+	if (program->pid == 0)
+		return false;
+	status = read_output(program->name, program->output, program->pid, server, line, arg);
+	close(program->output);
+	program->pid = 0;
 	if (WIFSIGNALED(status))
 		ereport(LOG,
-				(errmsg("quorum: %s was terminated by signal %d", name, WTERMSIG(status))));
+				(errmsg("quorum: %s was terminated by signal %d", program->name, WTERMSIG(status))));
 	return WIFEXITED(status) && WEXITSTATUS(status) == 0;
+}
+
+void
+pgq_program_abandon(PgqProgram *program)
+{
+	if (program->pid == 0)
+		return;
+	(void) kill(-program->pid, SIGKILL);
+	(void) pgq_wait_for_child(program->pid);
+	close(program->output);
+	program->pid = 0;
+}
+
+bool
+pgq_program_run(const char *name, const char *const *arguments, const PgqProgramServer *server,
+				PgqProgramLineCallback line, void *arg)
+{
+	PgqProgram	program = pgq_program_start(name, arguments, server);
+
+	return pgq_program_finish(&program, server, line, arg);
 }
 
 static void

@@ -65,6 +65,21 @@ extern bool pgq_program_find(const char *name, char *path);
 extern bool pgq_program_run(const char *name, const char *const *arguments,
 							const PgqProgramServer *server, PgqProgramLineCallback line, void *arg);
 
+/* A program that has been started.  pid is 0 if that has failed, or if it has been collected. */
+typedef struct PgqProgram
+{
+	const char *name;
+	pid_t		pid;
+	int			output;
+} PgqProgram;
+
+/* The two halves of pgq_program_run().  A program that is not finished must be abandoned. */
+extern PgqProgram pgq_program_start(const char *name, const char *const *arguments,
+									const PgqProgramServer *server);
+extern bool pgq_program_finish(PgqProgram *program, const PgqProgramServer *server,
+							   PgqProgramLineCallback line, void *arg);
+extern void pgq_program_abandon(PgqProgram *program);
+
 typedef enum PgqProgramOutcome
 {
 	PGQ_PROGRAM_SUCCEEDED,

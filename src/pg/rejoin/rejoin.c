@@ -229,7 +229,9 @@ carry_out(PgqJournal *journal, QuorumHardState *hard)
 				next = begin_anew();
 				break;
 			case PGQ_REJOIN_REQUESTED:
+				pgq_rewind_ask_standbys(journal, hard);
 				next = examine(journal, hard);
+				pgq_rewind_stop_asking_standbys();
 				break;
 			case PGQ_REJOIN_REWINDING:
 				next = rewind_parked(journal, hard, interrupted);
