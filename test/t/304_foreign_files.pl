@@ -57,5 +57,7 @@ my $present = $leader->safe_psql('postgres', 'SELECT pg_walfile_name(pg_current_
 my @segments = grep { defined } map { m{^pg_wal/([0-9A-F]{24})\|} ? $1 : undef } @listed;
 ok((grep { $_ eq $present } @segments), 'a rewind is told of the segment that is written');
 is_deeply([ grep { substr($_, 8) gt substr($present, 8) } @segments ], [], '... and of none behind it');
+my $size = -s $leader->data_dir . "/pg_wal/$present";
+ok((grep { m{^pg_wal/$present\|$size\|} } @listed), '... in full, if it does not pad segments');
 
 done_testing();

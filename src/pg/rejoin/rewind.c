@@ -74,6 +74,8 @@ pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewind
 	pgq_rewind_save_and_exclude_common_wal(journal, &source);
 	pgq_deputy_report_copy(QUORUM_COPY_REWIND);
 	succeeded = pgq_rejoin_peer_run_copy_program(&source, "pg_rewind", arguments, note_line, told);
+	if (succeeded)
+		pgq_rewind_pad_short_segments();
 	pgq_rewind_relink_saved_common_wal();
 	if (succeeded && standby != NULL && !told->nothing_to_do)
 		succeeded = ends_on_timeline(journal->term, told);

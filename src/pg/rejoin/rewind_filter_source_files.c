@@ -6,8 +6,8 @@
  * file that only root can read, a socket, or lost+found in a tablespace would make every rewind
  * fail, possibly after the target was modified (hazard H250).  Server logs would be copied in vain,
  * because only PostgreSQL's own directories are moved back after a rewind (see parking.c).  So
- * would recycled WAL segments, up to min_wal_size, and the WAL before the fork point, which the
- * rejoining member already has (see rewind_skip_common_wal.c).
+ * would recycled WAL segments, up to min_wal_size, the unused end of the last segment, and the WAL
+ * before the fork point, which the rejoining member already has (see rewind_skip_common_wal.c).
  *
  * pg_rewind has no option to exclude files, so the source's backend replaces its query with one
  * that lists only PostgreSQL's data.  If a future pg_rewind sends a different query, that query
@@ -21,6 +21,7 @@
 #include "lib/stringinfo.h"
 #include "parser/analyze.h"
 #include "parser/parser.h"
+#include "utils/guc.h"
 
 #include "datadir/rejoin_data_files.h"
 #include "rejoin.h"
@@ -30,20 +31,21 @@
 
 /*
  * Replacement for pg_rewind's file list query, with the same columns: path, size, is-directory flag
- * and tablespace location.  The first %s is the list of top-level entries to include, the second
- * an expression for the name of the last WAL segment.
+ * and tablespace location.  The arguments are the top-level entries to include, the last WAL
+ * segment as the last 16 digits of its name, and the size to report for that segment.
  */
 #define REPLACEMENT_SQL \
 	"WITH RECURSIVE entries AS (" \
 	"SELECT name AS path, file.size, file.isdir" \
-	" FROM unnest('{%s}'::text[]) AS name, pg_stat_file(name, true) AS file" \
+	" FROM unnest('{%1$s}'::text[]) AS name, pg_stat_file(name, true) AS file" \
 	" UNION ALL " \
-	"SELECT above.path || '/' || name, file.size, file.isdir" \
+	"SELECT above.path || '/' || name, least(file.size, CASE WHEN above.path = 'pg_wal'" \
+	" AND substr(name, 9) = '%2$s' THEN %3$d END), file.isdir" \
 	" FROM entries AS above, pg_ls_dir(above.path, true, false) AS name," \
 	" pg_stat_file(above.path || '/' || name, true) AS file" \
 	" WHERE above.isdir AND CASE" \
 	" WHEN above.path = 'pg_wal' AND name ~ '^[0-9A-F]{24}$'" \
-	" THEN substr(name, 9) <= substr(%s, 9) COLLATE \"C\"" \
+	" THEN substr(name, 9) <= '%2$s' COLLATE \"C\"" \
 	" AND substr(name, 9) >= coalesce(current_setting('" PGQ_REWIND_FIRST_SEGMENT_OPTION "', true), '')" \
 	" COLLATE \"C\"" \
 	" WHEN above.path = 'pg_wal' THEN name ~ '^([0-9A-F]{8}|archive_status$|summaries$)'" \
@@ -67,25 +69,12 @@ pgq_rewind_replace_file_list_query(const char *text, Query *query)
 	return true;
 }
 
-/* pg_walfile_name() cannot be used during recovery. */
-static const char *
-last_segment_expression(void)
-{
-	char		name[MAXFNAMELEN];
-
-	if (!RecoveryInProgress())
-		return "pg_walfile_name(pg_current_wal_insert_lsn())";
-	XLogFileName(name, 1, (GetXLogReplayRecPtr(NULL) - 1) / wal_segment_size, wal_segment_size);
-	return psprintf("'%s'", name);
-}
-
-/*
- * Return the palloc'd file list query.  "last_segment" is an SQL expression for the name of the
- * last WAL segment to list.
- */
+/* Return the palloc'd file list query, for WAL that ends at "end". */
 char *
-pgq_rewind_file_list_sql(const char *last_segment)
+pgq_rewind_file_list_sql(XLogRecPtr end)
 {
+	char		last[MAXFNAMELEN];
+	int			size = wal_segment_size;
 	StringInfoData names;
 	const char *name;
 
@@ -93,13 +82,20 @@ pgq_rewind_file_list_sql(const char *last_segment)
 	appendStringInfoString(&names, "PG_VERSION");
 	for (int i = 0; (name = pgq_parking_entry(i)) != NULL; i++)
 		appendStringInfo(&names, ",%s", name);
-	return psprintf(REPLACEMENT_SQL, names.data, last_segment);
+	XLogFileName(last, 1, (end - 1) / wal_segment_size, wal_segment_size);
+
+	/* The second unit is for the WAL that is written during the copy. */
+	if (GetConfigOption(PGQ_REWIND_PADS_OPTION, true, false) != NULL)
+		size = TYPEALIGN_DOWN(PGQ_REWIND_PAD_UNIT, XLogSegmentOffset(end - 1, wal_segment_size)) +
+			2 * PGQ_REWIND_PAD_UNIT;
+	return psprintf(REPLACEMENT_SQL, names.data, last + 8, size);
 }
 
 static Query *
 build_replacement_query(void)
 {
-	const char *text = pgq_rewind_file_list_sql(last_segment_expression());
+	const char *text = pgq_rewind_file_list_sql(RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) :
+												GetXLogInsertRecPtr());
 
 	return parse_analyze_fixedparams(linitial_node(RawStmt, raw_parser(text, RAW_PARSE_DEFAULT)),
 									 text, NULL, 0, NULL);

@@ -14,6 +14,7 @@
 #include "postgres.h"
 
 #include <dirent.h>
+#include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -69,7 +70,37 @@ pgq_rewind_save_and_exclude_common_wal(const PgqJournal *journal, PgqSource *sou
 		return;
 	XLogFileName(name, 1, first_copied, wal_segment_size);
 	pgq_conninfo_add(&source->conninfo, "options",
-					 psprintf("%s -c " PGQ_REWIND_FIRST_SEGMENT_OPTION "=%s", options, name + 8));
+					 psprintf("%s -c " PGQ_REWIND_FIRST_SEGMENT_OPTION "=%s -c " PGQ_REWIND_PADS_OPTION "=on",
+							  options, name + 8));
+}
+
+/*
+ * Fill the source's last segment with zeros to its full size; after a timeline switch, it has two
+ * files.  Called after a successful run of pg_rewind.  The caller must flush the files.
+ */
+void
+pgq_rewind_pad_short_segments(void)
+{
+	foreach_dir_entry(entry, PARKED_XLOGDIR)
+	{
+		struct stat status;
+		int			fd;
+
+		if (!IsXLogFileName(entry->d_name))
+			continue;
+		if (fstatat(dirfd(entry_dir), entry->d_name, &status, 0) != 0)
+			pgq_file_fail("stat WAL segment", entry->d_name);
+		if (status.st_size == 0 || status.st_size >= wal_segment_size ||
+			status.st_size % PGQ_REWIND_PAD_UNIT != 0)
+			continue;
+
+		/* A full disk gets a sparse file. */
+		fd = openat(dirfd(entry_dir), entry->d_name, O_WRONLY);
+		if (fd < 0 ||
+			(posix_fallocate(fd, 0, wal_segment_size) != 0 && ftruncate(fd, wal_segment_size) != 0))
+			pgq_file_fail("extend WAL segment", entry->d_name);
+		close(fd);
+	}
 }
 
 /*
