@@ -18,6 +18,18 @@
 
 char	   *DataDir = "/data";
 
+/* As src/pg/base/config_file.c has it. */
+ConfigVariable *
+pgq_config_prepend(const char *name, const char *value, ConfigVariable *next)
+{
+	ConfigVariable *variable = palloc0(sizeof(ConfigVariable));
+
+	variable->name = pstrdup(name);
+	variable->value = value != NULL ? pstrdup(value) : NULL;
+	variable->next = next;
+	return variable;
+}
+
 static bool
 is_same_text(const char *one, const char *other)
 {

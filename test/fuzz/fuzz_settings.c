@@ -13,6 +13,10 @@
 #undef SYNTAX_HINT
 #include "../../src/pg/base/guc.c"
 
+/* What the server is set to; nothing here looks at it. */
+int			ParallelWorkerNumber;
+bool		process_shared_preload_libraries_in_progress;
+
 /* options.c */
 extern bool split_address(const char *address, char **host, int *port);
 extern bool valid_node_name(const char *name);
