@@ -111,7 +111,9 @@ is_eventually(\&announced, $commits, '... until the quorum has the commits');
 commit_alone('shutdown');
 my $postmaster = $cluster->postmaster_pid($leader);
 kill 'INT', $postmaster;
-$cluster->wait_until('the shutdown', sub { announced() || !QuorumProcesses::runs($postmaster) });
+
+# After a crash, the postmaster of PostgreSQL 19 may sleep for a minute before it kills the stopped walsenders.
+$cluster->wait_until('the shutdown', sub { announced() || !QuorumProcesses::runs($postmaster) }, 120);
 is(announced(), 0, '... no library is told in a shutdown');
 kill 'CONT', @senders;
 $leader->stop('immediate', fail_ok => 1);
