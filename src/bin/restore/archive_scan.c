@@ -56,6 +56,8 @@ parse_waldump_line(char *line, WalRecordInfo *record, char **description)
 		return false;
 	*description += strlen(", desc: ");
 	record->lsn = pgq_parse_lsn(lsn + strlen(", lsn: "));
+	if (record->lsn == 0)
+		return false;
 	record->xid = (uint32) strtoul(number + strlen(", tx: "), NULL, 10);
 	record->restore_point = skip_prefix(*description, "RESTORE_POINT ");
 	record->is_commit = strncmp(*description, "COMMIT", 6) == 0;
