@@ -13,14 +13,24 @@
 #include "libpq-events.h"
 #include "shared/conninfo_builder.h"
 
+/* An older result is not used, as after a prompt or a copy. */
+#define EARLY_RESULT_MS		10000
+
+/* The result of a read-only query that was sent with others, before its caller needed it. */
+typedef struct EarlyResult
+{
+	const char *sql;
+	PGresult   *rows;			/* NULL once it has been taken */
+	int64		expires_at;
+	struct EarlyResult *next;
+} EarlyResult;
+
 typedef struct OpenConnection
 {
 	PGconn	   *conn;
 	pid_t		owner;			/* a forked child must not end its parent's sessions */
+	EarlyResult *early_results;	/* the newest first */
 	struct OpenConnection *next;
-	int			early_count;
-	const char *early_sql[EARLY_RESULTS_MAX];
-	PGresult   *early_results[EARLY_RESULTS_MAX];	/* NULL once it has been taken */
 } OpenConnection;
 
 static OpenConnection *open_connections = NULL;
@@ -35,8 +45,12 @@ forget_closed_connection(PGEventId event, void *info, void *arg)
 		return true;
 	while (*link != arg)
 		link = &(*link)->next;
-	for (int i = 0; i < (*link)->early_count; i++)
-		PQclear((*link)->early_results[i]);
+	for (EarlyResult *early = (*link)->early_results, *next; early != NULL; early = next)
+	{
+		next = early->next;
+		PQclear(early->rows);
+		free(early);
+	}
 	*link = (*link)->next;
 	free(arg);
 	return true;
@@ -54,14 +68,18 @@ remember_connection(PGconn *conn)
 		pg_fatal("out of memory");
 }
 
-/* Keep the result of a query that was sent with the login, for the first caller that runs it. */
+/*
+ * Keep a result for the first caller that runs this query on the connection.  After an error,
+ * that caller sends the query again.
+ */
 void
 connect_store_early_result(const PGconn *conn, const char *sql, PGresult *result)
 {
 	OpenConnection *entry = PQinstanceData(conn, forget_closed_connection);
+	EarlyResult *early = pg_malloc(sizeof(EarlyResult));
 
-	entry->early_sql[entry->early_count] = sql;
-	entry->early_results[entry->early_count++] = result;
+	*early = (EarlyResult) {sql, result, monotonic_ms() + EARLY_RESULT_MS, entry->early_results};
+	entry->early_results = early;
 }
 
 /* Return the stored result of this query once, and otherwise NULL.  "conn" may be NULL. */
@@ -69,17 +87,17 @@ PGresult *
 connect_take_early_result(const PGconn *conn, const char *sql)
 {
 	OpenConnection *entry = PQinstanceData(conn, forget_closed_connection);
+	EarlyResult *early = entry != NULL ? entry->early_results : NULL;
+	PGresult   *rows;
 
-	for (int i = 0; entry != NULL && i < entry->early_count; i++)
-	{
-		PGresult   *result = entry->early_results[i];
-
-		if (strcmp(entry->early_sql[i], sql) != 0)
-			continue;
-		entry->early_results[i] = NULL;
-		return result;
-	}
-	return NULL;
+	while (early != NULL && strcmp(early->sql, sql) != 0)
+		early = early->next;
+	if (early == NULL || PQresultStatus(early->rows) != PGRES_TUPLES_OK ||
+		monotonic_ms() >= early->expires_at)
+		return NULL;
+	rows = early->rows;
+	early->rows = NULL;
+	return rows;
 }
 
 /*
