@@ -50,6 +50,9 @@ esac
 # The full test suite traces the system calls of the quorum worker.  That check is skipped without strace.
 [ "${FAULT:-}:$(id -u)" != all:0 ] || have_tool strace || need strace
 
+# An example of docs/drill.md, which test 525 runs.
+[ "${FAULT:-}:$(id -u)" != all:0 ] || have_tool curl || need curl
+
 # Their tests are skipped where they are missing.  The packages of two have a service, which this
 # machine must not get, so that the program has a place of its own.
 tools=/usr/local/lib/pg_quorum-tools
