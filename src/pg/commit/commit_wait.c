@@ -19,6 +19,7 @@
 
 #include <fcntl.h>
 #include <signal.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -176,6 +177,8 @@ typedef struct CommitWait
 	bool		shielded;		/* cancel and terminate are held back, the watch runs */
 	bool		client_gone;	/* its connection was cut */
 	bool		prepared;		/* two-phase: PostgreSQL's wait must not end early */
+	int			postmaster_pipe;	/* what die_with_postmaster() has replaced */
+	int			death_signal;	/* likewise */
 	uint64		shutdown_seen;	/* boot clock when the exit of the quorum worker was seen */
 } CommitWait;
 
@@ -186,7 +189,7 @@ static TimeoutId watch_timeout = MAX_TIMEOUTS;
 static void hold_signals(void) pg_attribute_hot;
 static void watch_commit(void);
 static void let_client_go(const char *why);
-static bool die_with_postmaster(bool enable);
+static void die_with_postmaster(void);
 static bool shutdown_has_waited(void);
 static const char *why_outcome_is_unknown(void);
 static bool is_confirmed_after_term(XLogRecPtr lsn);
@@ -200,14 +203,7 @@ pgq_commit_wait_begin(const char *prepared, bool shield)
 	if (prepared != NULL)
 		strlcpy(prepared_gid, prepared, GIDSIZE);
 	if (prepared != NULL && shield)
-	{
-		if (!die_with_postmaster(true))
-			ereport(ERROR,
-					(errcode_for_file_access(),
-					 errmsg("could not watch the postmaster's pipe: %m"),
-					 errdetail("The transaction stays prepared.")));
-		commit_wait.prepared = true;
-	}
+		die_with_postmaster();
 	if (shield)
 		hold_signals();
 }
@@ -218,7 +214,10 @@ pgq_commit_wait_end(void)
 	bool		shielded = commit_wait.shielded;
 
 	if (commit_wait.prepared)
-		(void) die_with_postmaster(false);
+	{
+		postmaster_alive_fds[POSTMASTER_FD_WATCH] = commit_wait.postmaster_pipe;
+		(void) prctl(PR_SET_PDEATHSIG, commit_wait.death_signal);
+	}
 	memset(&commit_wait, 0, sizeof(commit_wait));
 	if (!shielded)
 		return;
@@ -227,30 +226,34 @@ pgq_commit_wait_end(void)
 }
 
 /*
- * Let the kernel kill this process when the postmaster dies, or end that.  Returns false, with
- * errno set, on failure.
+ * Let the kernel kill this process when the postmaster dies, before PostgreSQL can notice.
  *
- * PostgreSQL's wait ends when the postmaster's pipe closes.  COMMIT PREPARED would then return to
- * the utility hooks of other libraries before any code of ours runs.  The pipe's own signal is
- * queued before a read() can see the end, whereas that of PR_SET_PDEATHSIG comes later.  The
- * inherited descriptor is shared by all processes, so we open our own.
+ * PostgreSQL's wait ends when a read() finds the postmaster's pipe closed.  COMMIT PREPARED would
+ * then return to the utility hooks of other libraries before any code of ours runs.  No signal is
+ * certain to arrive before that, so PostgreSQL reads another pipe meanwhile, which stays open.
+ * If the postmaster is dead already, the caller's check of the lease refuses the commit.
  */
-static bool
-die_with_postmaster(bool enable)
+static void
+die_with_postmaster(void)
 {
-	static int	pipe_fd = -1;
+	static int	open_pipe[2] = {-1, -1};
 
-	if (pipe_fd < 0)
+	if (open_pipe[0] < 0)
 	{
-		pipe_fd = BasicOpenFile(psprintf("/proc/self/fd/%d", postmaster_alive_fds[POSTMASTER_FD_WATCH]),
-								O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-		if (pipe_fd < 0)
-			return false;
+		if (pipe2(open_pipe, O_NONBLOCK | O_CLOEXEC) != 0)
+			ereport(ERROR,
+					(errcode_for_file_access(),
+					 errmsg("could not create a pipe: %m"),
+					 errdetail("The transaction stays prepared.")));
 		ReserveExternalFD();
-		(void) fcntl(pipe_fd, F_SETOWN, MyProcPid);
-		(void) fcntl(pipe_fd, F_SETSIG, SIGKILL);
+		ReserveExternalFD();
 	}
-	return fcntl(pipe_fd, F_SETFL, enable ? O_ASYNC : 0) == 0;
+	commit_wait.prepared = true;
+	commit_wait.postmaster_pipe = postmaster_alive_fds[POSTMASTER_FD_WATCH];
+	(void) prctl(PR_GET_PDEATHSIG, &commit_wait.death_signal);
+	(void) prctl(PR_SET_PDEATHSIG, SIGKILL);
+	if (PostmasterIsAliveInternal())
+		postmaster_alive_fds[POSTMASTER_FD_WATCH] = open_pipe[0];
 }
 
 /*
