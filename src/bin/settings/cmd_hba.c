@@ -23,7 +23,8 @@ typedef struct HbaChange
 
 static const MemberValuesQuery rules_query = {
 	.table_sql = "SELECT place AS name, NULL AS member, rule AS value, state FROM quorum.hba ORDER BY place",
-	.delayed_sql = "SELECT name, member, value, quorum.get_hba_state(value) AS state FROM common"
+	.delayed_sql = "SELECT name, member, value, quorum.get_hba_state(value) AS state FROM common",
+	.next_sql = "SELECT * FROM quorum.get_hidden_hba_rules()"
 };
 
 static const char help[] =
@@ -173,8 +174,8 @@ warn_hidden_rules(const Survey *survey, const MemberValues *states, const HbaCha
 		conns[i] = states->rows[i] != NULL ? survey->members[i].endpoint->conn : NULL;
 
 	/* An error result has no rows. */
-	query_each(conns, survey->count, "SELECT * FROM quorum.get_hidden_hba_rules()", 0, NULL,
-			   survey->spec->timeout_ms, findings);
+	query_each(conns, survey->count, rules_query.next_sql, 0, NULL, survey->spec->timeout_ms,
+			   findings);
 	for (int i = 0; i < survey->count; i++)
 	{
 		for (int row = 0; findings[i] != NULL && row < PQntuples(findings[i]); row++)

@@ -243,6 +243,7 @@ void
 member_settings_poll_until_converged(const Survey *survey, const MemberValuesQuery *queries,
 									 int wait_ms, MemberValues *states)
 {
+	const char *const statements[] = {queries->table_sql, queries->next_sql, NULL};
 	int64		deadline = monotonic_ms() + wait_ms;
 	PGconn	   *conns[MEMBERS_MAX];
 	bool		announced = false;
@@ -263,6 +264,8 @@ member_settings_poll_until_converged(const Survey *survey, const MemberValuesQue
 		const char *behind = NULL;
 		bool		all;
 
+		if (wait_ms > 0 && queries->next_sql != NULL)
+			query_prefetch(conns, survey->count, statements, survey->spec->timeout_ms);
 		query_in_parallel(conns, survey->count, queries->table_sql, survey->spec->timeout_ms,
 						  states->rows);
 		rows = member_settings_reference_rows(survey, states);

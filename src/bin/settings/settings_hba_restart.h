@@ -32,6 +32,7 @@ typedef struct MemberValuesQuery
 	const char *table_sql;		/* for normal members: reads the member's own tables */
 	const char *delayed_sql;	/* for delayed standbys: reads the current rows from the CTE "common
 								 * (name, member, value)", which the caller supplies */
+	const char *next_sql;		/* what the caller runs after a change, or NULL; it is sent along */
 } MemberValuesQuery;
 
 extern void member_settings_poll_until_converged(const Survey *survey,
