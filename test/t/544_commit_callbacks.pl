@@ -9,8 +9,11 @@ use QuorumProcesses;
 my $headers = (run_command([qw(pg_config --includedir-server)]))[0];
 my $code = <<'C';
 #include "postgres.h"
+#include <signal.h>
+#include <unistd.h>
 #include "access/xact.h"
 #include "executor/spi.h"
+#include "postmaster/postmaster.h"
 #include "tcop/utility.h"
 #include "utils/guc.h"
 #include "utils/snapmgr.h"
@@ -39,8 +42,15 @@ static void on_utility(PlannedStmt *plan, const char *text, bool read_only, Proc
 	if (announces)
 		fprintf(stderr, "announced by a hook\n");
 }
+/* A dying postmaster closes its pipe before its children get a signal.  Stop it between the two. */
+static void die_slowly(int number)
+{
+	close(postmaster_alive_fds[POSTMASTER_FD_OWN]);
+	raise(SIGSTOP);
+}
 void _PG_init(void)
 {
+	signal(SIGWINCH, die_slowly);
 	DefineCustomBoolVariable(NAME ".decides", "", NULL, &decides, false, PGC_USERSET, 0, NULL, NULL, NULL);
 	RegisterXactCallback(on_transaction, NULL);
 	previous = ProcessUtility_hook;
@@ -122,6 +132,13 @@ $cluster->start($leader);
 commit_alone('death of the postmaster');
 $cluster->kill_postmaster($leader);
 is(announced(), 0, '... no library is told after the death of the postmaster');
+$cluster->start($leader);
+
+commit_alone('slow death of the postmaster');
+kill 'WINCH', $cluster->postmaster_pid($leader);
+$_->finished(30) for @sessions;
+$cluster->kill_all($leader);
+is(announced(), 0, '... no library is told when its pipe has closed');
 $cluster->start($leader);
 $cluster->on($cluster->leader, 'SELECT quorum.resume()');
 
