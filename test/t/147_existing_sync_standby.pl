@@ -45,6 +45,9 @@ is(ask(1, 'SHOW synchronous_standby_names'), 'reserve', 'the standby is still sy
 is(ask(1, 'INSERT INTO t VALUES (1) RETURNING id'), 1, '... and acknowledges a commit');
 is(ask(1, 'SHOW synchronized_standby_slots'), 'reserve', '... and subscribers wait for it') if $has_slot_list;
 
+command_succeeds('a learner joins', 'join', place(3), @settings, '--kind=learner', "\@$token");
+unlike(log_of(1), qr/terminating walsender/, '... and the standby stays connected');
+
 pg_ctl(2, 'stop');
 is(ask(1, 'SET synchronous_commit = off; INSERT INTO t VALUES (2) RETURNING id'),
 	2, 'an asynchronous commit does not wait for it');
