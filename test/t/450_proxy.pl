@@ -381,6 +381,7 @@ ask($leader, $_) // die
   "ALTER DATABASE tenant SET quorum.connect_to = 'leader'", "ALTER ROLE far SET quorum.connect_to = 'here'",
   q{DO $$ BEGIN EXECUTE format('ALTER DATABASE tenant SET app.toasted = %L', (SELECT string_agg(md5(i::text), '') FROM generate_series(1, 400) i)); END $$};
 my $to_leader = 'options=-cquorum.connect_to=leader';
+my $both = "host=127.0.0.1,127.0.0.1 port=$port{$near}[0],$port{$leader}[0]";
 is(client($near, $_, $where, "dbname=tenant $to_leader"),
 	"f|$port{$leader}[0]\n", "new role $_ and a new database work while replay is paused")
   for qw(fresh plain legacy);
@@ -388,13 +389,16 @@ is(client($near, $_, $where, "dbname=tenant $to_leader"),
 	local @password{qw(app plain legacy)} = qw(neu wrong wrong);
 	is(client($near, 'app', $where, $to_leader), "f|$port{$leader}[0]\n",
 		'a new password works while replay is paused');
-	is(client($near, 'app', $where, "host=127.0.0.1,127.0.0.1 port=$port{$near}[0],$port{$leader}[0]"),
+	is(client($near, 'app', $where, $both),
 		"f|$port{$leader}[0]\n", '... or sends libpq to its next host, if only the role requests the leader');
 	like(
 		client($near, $_, $where, "dbname=tenant $to_leader"),
 		qr/password authentication failed/,
 		"a wrong password of new role $_ is rejected") for qw(plain legacy);
 }
+ask($leader, "ALTER ROLE app PASSWORD '$password{app}'") // die;
+is(client($near, 'app', $where, $both), "f|$port{$leader}[0]\n", 'a password that is set again keeps working');
+ask($leader, "ALTER ROLE app PASSWORD 'neu'") // die;
 is(client($near, 'far', $where), "t|$port{$near}[0]\n", 'quorum.connect_to = here applies before it is replayed');
 ask($leader, $_) // die
   for "ALTER ROLE far SET quorum.connect_to = 'leader'", 'ALTER ROLE far SET quorum.allow_proxy = off';
