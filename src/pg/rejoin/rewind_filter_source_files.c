@@ -33,6 +33,9 @@
  * Replacement for pg_rewind's file list query, with the same columns: path, size, is-directory flag
  * and tablespace location.  The arguments are the top-level entries to include, the last WAL
  * segment as the last 16 digits of its name, and the size to report for that segment.
+ *
+ * No segment from the last one on is marked as ready.  With archive_mode = always, the rewound
+ * member would archive its incomplete copy before it has streamed the rest.
  */
 #define REPLACEMENT_SQL \
 	"WITH RECURSIVE entries AS (" \
@@ -49,6 +52,8 @@
 	" AND substr(name, 9) >= coalesce(current_setting('" PGQ_REWIND_FIRST_SEGMENT_OPTION "', true), '')" \
 	" COLLATE \"C\"" \
 	" WHEN above.path = 'pg_wal' THEN name ~ '^([0-9A-F]{8}|archive_status$|summaries$)'" \
+	" WHEN above.path = 'pg_wal/archive_status' AND name ~ '^[0-9A-F]{24}[.]ready$'" \
+	" THEN substr(name, 9, 16) < '%2$s' COLLATE \"C\"" \
 	" WHEN above.path ~ '^pg_tblspc/[0-9]+$' THEN name = '" TABLESPACE_VERSION_DIRECTORY "'" \
 	" ELSE true END) " \
 	"SELECT path, size, isdir, pg_tablespace_location(oid)" \
