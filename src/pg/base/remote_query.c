@@ -14,9 +14,7 @@
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "postmaster/interrupt.h"
-#include "storage/ipc.h"
 #include "storage/latch.h"
-#include "storage/pmsignal.h"
 
 #include "net/clock.h"
 #include "remote_query.h"
@@ -185,10 +183,6 @@ drive_requests(PgqRemoteRequest *requests, int count, uint64 deadline)
 		}
 		if (pending)
 			(void) poll(sockets, count, CANCEL_POLL_MS);
-
-		/* A process that outlives the postmaster keeps the server from starting again. */
-		if (!PostmasterIsAlive())
-			proc_exit(1);
 		CHECK_FOR_INTERRUPTS();
 	}
 	pfree(sockets);
