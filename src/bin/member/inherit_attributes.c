@@ -73,7 +73,8 @@ member_attributes_normalize(const Survey *survey, MemberAttributes attributes)
 static char *
 attributes_file_path(const Clone *clone)
 {
-	char	   *beside = psprintf("%s.%s.replacing", clone->server.directory, clone->name);
+	char	   *directory = make_absolute_path(clone->server.directory);	/* no final slash */
+	char	   *beside = psprintf("%s.%s.replacing", directory, clone->name);
 	char		home[MAXPGPATH];
 	char	   *in_home = get_home_path(home) ? psprintf("%s%s", home, strrchr(beside, '/')) : beside;
 
