@@ -216,6 +216,11 @@ refused('join does not end the delay of a standby', 'would lose its delay', comm
 unlink directory(2) . '/delay.conf';
 works('a plain standby joins with its data', command(@join));
 ok(-e directory(2) . '/server.key' && ask(2, 'SHOW port') == $port{2}[0], '... and keeps its certificate and its port');
+works(
+	'a delayed standby joins before it has replayed the installation',
+	command('join', place(4), '--restored', '--delay=1h', "\@$token"));
+kill_node(4);
+works('... and is removed again', command('remove', 'n4', '-D', directory(1), '--yes'));
 
 # With these settings the WAL writer flushes full pages at once, but delays the last partial page until after
 # the standby has been removed.
