@@ -59,7 +59,10 @@ wait_until('n1 leads', sub { (ask(1, 'SELECT quorum.is_leader()') // '') eq 't' 
 $client = start_waiting_commit(4);
 command_succeeds('the only synchronous standby joins', 'join', place(2), @settings, '--restored', "\@$token");
 ok($client->finish, '... and the waiting commit is acknowledged');
-like(ask(1, 'SHOW synchronous_standby_names'), qr/^ANY 1 \(quorum_\d+\)$/, '... under the rule of the cluster');
+like_eventually(
+	sub { ask(1, 'SHOW synchronous_standby_names') },
+	qr/^ANY 1 \(quorum_\d+\)$/,
+	'... under the rule of the cluster');
 ok(wait_until('the replay', sub { ask(2, 'SELECT count(*) FROM t WHERE id = 4') }), '... and is on the standby');
 wait_until("subscribers no longer wait on n$_", sub { ask($_, 'SHOW synchronized_standby_slots') eq '' })
   for $has_slot_list ? (1, 2) : ();
