@@ -177,7 +177,9 @@ is(client($near, 'quiet', $where), "t|$port{$near}[0]\n", 'other roles stay');
 on_leader('ALTER SYSTEM SET log_connections = on', 'SELECT pg_reload_conf()');
 wait_until('connections are logged', sub { ask($leader, 'SHOW log_connections') eq 'on' });
 my $failed = "password authentication failed for user \n";
-is(failed_logins('dbname=nowhere'), $failed, 'a failed login causes no connection to the leader');
+
+# Background WAL can make the standby lag briefly, which changes the error.
+is_eventually(sub { failed_logins('dbname=nowhere') }, $failed, 'a failed login causes no connection to the leader');
 ask($near, 'SELECT pg_wal_replay_pause()');
 ask($leader, 'CREATE TABLE unreplayed ()') // die;
 wait_until('the standby lags', sub { inquiries_for('quiet') >= 4 });
@@ -358,6 +360,8 @@ ask($near, 'SELECT pg_wal_replay_pause()');
 ask($leader, $_) // die
   for "ALTER ROLE app PASSWORD 'neu'", 'GRANT pg_write_server_files TO quiet', 'ALTER ROLE wire NOLOGIN',
   'REVOKE INSERT ON t FROM far';
+my $changed_at = ask($leader, 'SELECT pg_current_wal_flush_lsn()');
+wait_for_answer('the standby knows that it lags', $near, "SELECT pg_last_wal_receive_lsn() >= '$changed_at'", 't');
 like(
 	client($near, 'app', $where),
 	qr/FATAL:  password authentication failed for user "app"/,

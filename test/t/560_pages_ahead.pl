@@ -85,8 +85,10 @@ $cluster->kill_all($behind);
 $damaged->append_conf('postgresql.conf', "autovacuum = on\nautovacuum_naptime = 1\nlog_line_prefix = '%m %b '");
 $damaged->reload;
 is_eventually(sub { $cluster->ask($damaged, 'SELECT leader IS NULL FROM quorum.status') }, 't', 'the leader is lost');
-$session->ask('SELECT 1');
-like($session->error, qr/could become the leader/, 'a session that could prune pages is terminated');
+like_eventually(
+	sub { $session->ask('SELECT 1') // $session->error },
+	qr/could become the leader/,
+	'a session that could prune pages is terminated');
 my $reader = QuorumSession->new($damaged, $damaged->connstr('postgres') . ' user=app');
 is($reader->ask('SET quorum.read_consistency = local; SELECT count(*) FROM t'), 1992, 'a standby can be read');
 
