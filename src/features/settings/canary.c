@@ -116,7 +116,8 @@ test_client_connection(const char *conninfo, const char *prev_load_time, char *r
 		PGconn	   *conn = pgq_canary_connect(as_client, deadline);
 		PGresult   *result = NULL;
 
-		pgq_latch_sleep(RETRY_INTERVAL_MS);
+		for (uint64 end = pgq_now_mono() + RETRY_INTERVAL_MS * 1000; pgq_now_mono() < end;)
+			pgq_latch_sleep(RETRY_INTERVAL_MS);
 		if (PQstatus(conn) == CONNECTION_OK)
 			result = pgq_remote_query(conn, CONFIG_RELOADED_SQL, prev_load_time, deadline);
 		ok = PQresultStatus(result) == PGRES_TUPLES_OK;
