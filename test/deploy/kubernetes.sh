@@ -213,6 +213,9 @@ step_lint()
 schema='bootstrap.scripts.schema\.sql=SET ROLE app; CREATE TABLE written (id bigint PRIMARY KEY)'
 start_cluster() { kubectl get --raw /readyz 2>/dev/null || /sources/test/deploy/kubernetes_cluster.sh; }
 
+# The check connects by name, and DNS can return the old address of a recreated pod for 30 seconds.
+passes_check() { wait_until 60 'the check passes' in_pod "$1" pg_quorum check; }
+
 # upgrade_from RELEASE [IMAGE_TAG]: tests an upgrade from an older chart.
 upgrade_from()
 {
@@ -227,7 +230,7 @@ upgrade_from()
 	survive "upgrade from $1" follow reset-then-reuse
 	expect 'the Secret' "$(kubectl get secret old -o 'jsonpath={.metadata.uid}{.data}')" "$before"
 	expect 'work_mem' "$(sql old-0 'SHOW work_mem')" 7MB
-	in_pod old-0 pg_quorum check
+	passes_check old-0
 	kubectl delete pod $writer
 	remove_release
 }
@@ -448,7 +451,7 @@ has_budget() { [ "$(kubectl get pdb pg -o 'jsonpath={.status.expectedPods} {.sta
 step_witness()
 {
 	survive 'change to a witness' scale 2 pg-2
-	in_pod pg-0 pg_quorum check
+	passes_check pg-0
 	# shellcheck disable=SC2016
 	in_pod pg-0 sh -c 'cat /etc/pg_quorum/cluster-secret; echo; grep -oE "[0-9a-f]{32,}" "$PGDATA/pgsql_tmp.quorum/secret"' >"$state/secrets"
 	kubectl exec -i pg-witness-0 -- sh -c 'test ! -e /etc/pg_quorum && { grep -rFf - /var/lib/postgresql /tmp; [ $? = 1 ]; }' <"$state/secrets"
@@ -477,7 +480,7 @@ step_pooler()
 	roll_out --set pooler.enabled=true
 	verify 3
 	redirect_writer pooled
-	in_pod pg-0 pg_quorum check
+	passes_check pg-0
 
 	is_rejected sslmode=disable 'SSL required'
 	is_rejected password=wrong
