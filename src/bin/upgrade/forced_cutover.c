@@ -155,10 +155,11 @@ collect_privilege_changes(PGconn *conn)
 	rows = sql_get_rows(conn, "SELECT format('/*%20s*/ SELECT pg_temp.repeat_privilege_change(%L, %L, %L)',"
 						" id, role, settings, command) FROM " UPGRADE_NAME ".commands"
 						" WHERE command ~* '\\m(grant|revoke|drop)\\M'");
-	privilege_changes = pg_realloc(privilege_changes,
-								   (privilege_change_count + PQntuples(rows)) * sizeof(char *));
 	for (int i = 0; i < PQntuples(rows); i++)
+	{
+		privilege_changes = pg_realloc(privilege_changes, (privilege_change_count + 1) * sizeof(char *));
 		privilege_changes[privilege_change_count++] = PQgetvalue(rows, i, 0);
+	}
 	return rows != NULL;
 }
 
