@@ -73,11 +73,14 @@ member_attributes_normalize(const Survey *survey, MemberAttributes attributes)
 static char *
 attributes_file_path(const Clone *clone)
 {
-	char	   *directory = make_absolute_path(clone->server.directory);	/* no final slash */
-	char	   *beside = psprintf("%s.%s.replacing", directory, clone->name);
+	char	   *directory = pg_strdup(clone->server.directory);
 	char		home[MAXPGPATH];
-	char	   *in_home = get_home_path(home) ? psprintf("%s%s", home, strrchr(beside, '/')) : beside;
+	char	   *beside;
+	char	   *in_home;
 
+	canonicalize_path(directory);	/* removes a final slash */
+	beside = psprintf("%s.%s.replacing", directory, clone->name);
+	in_home = get_home_path(home) ? psprintf("%s%s", home, strrchr(beside, '/')) : beside;
 	return file_permits(in_home, F_OK) || !file_permits(parent_directory(beside), W_OK) ?
 		in_home : beside;
 }

@@ -157,7 +157,8 @@ collect_privilege_changes(PGconn *conn)
 						" WHERE command ~* '\\m(grant|revoke|drop)\\M'");
 	for (int i = 0; i < PQntuples(rows); i++)
 	{
-		privilege_changes = pg_realloc(privilege_changes, (privilege_change_count + 1) * sizeof(char *));
+		privilege_changes = pg_realloc(privilege_changes,
+									   (privilege_change_count + 1) * sizeof(char *));
 		privilege_changes[privilege_change_count++] = PQgetvalue(rows, i, 0);
 	}
 	return rows != NULL;
