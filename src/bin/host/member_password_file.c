@@ -5,6 +5,7 @@
 #include "member_config_files.h"
 
 #include <sys/random.h>
+#include <unistd.h>
 
 #include "bin/base/config_syntax.h"
 
