@@ -66,7 +66,7 @@ reached 'an application that has lost its primary'
 
 install -d -m 700 -o postgres /archive /backup /restore
 here='s,/srv/pg/,a/,; s,/srv/pg,a,; s/host=beta/host=127.0.0.1 port=6002/'
-block docs/backup.md 'archive_command=' | head -2 | sed "$here; s/ settings / settings --yes /" | as_postgres
+block docs/backup.md 'archive_command=' | sed "/^…/,\$d; $here; s/ settings / settings --yes /" | as_postgres
 # The following commands must run on the leader, which the rolling restart may have moved.
 soon 'pg_quorum status -D a && pg_quorum switchover -D a --to=alpha'
 block docs/backup.md 'pg_basebackup -D' | sed "$here" | as_postgres
