@@ -22,8 +22,9 @@ Getopt::Long::GetOptions(\%option, 'bindir=s', 'changes=i', 'between=i', 'fault=
 
 use constant { TICK => 0.5, FIRST_VACUUM => 50, SCALE_FACTOR => 0.2 };
 
-# Seconds until a table is due, rows.  The last one is due after one and a half times the time between two changes.
-my %tables = (quick => [ 3, 5000 ], steady => [ 20, 50_000 ], slow => [ 1.5 * $option{between}, 100_000 ]);
+# Seconds until a table is due, rows.  ANALYZE is due in half that time and counts the dead rows anew, so for the last
+# table even that half must be longer than the time between two changes.
+my %tables = (quick => [ 3, 5000 ], steady => [ 20, 50_000 ], slow => [ 2.5 * $option{between}, 100_000 ]);
 
 $| = 1;
 my ($workspace) = QuorumNodes::open_workspace('vacuums');
