@@ -83,7 +83,7 @@ start_control_plane()
 	END
 	daemon coredns coredns -conf "$state/Corefile"
 	make_volumes standard 80 true
-	make_volumes fast 20 false
+	make_volumes fast 40 false
 }
 
 # Writes a node's configuration.  The image store is outside $state, so that later runs import only changed
