@@ -96,7 +96,7 @@ unlike(up_output(2), qr/pg_quorum force|start over/, 'a first start advises noth
 
 lose_volume(1);
 up_start(1, @first, $permit);
-up_wait_for(1, qr/$second: it is running\n.*$third: Connection refused\n/);
+up_wait_for(1, qr/$second: it is running\n.*$third: Connection refused\n|start over/);
 unlike(up_output(1), qr/pg_quorum force|start over/, 'a host that does not answer may still have data');
 up_start(3, '--exec');
 ok( up_wait_for(
