@@ -54,11 +54,15 @@ for (1 .. $ENV{RUNS} // 1)
 		'a client without timeouts hangs, and fails the drill');
 }
 
-# The first client waits for a reply, and has only keepalives.  The second one sends after the fault.
+# The first client waits for a reply, and has only keepalives.  The second one sends after the fault, and
+# starts again if a fault hits its login.
 my $with_timeouts = <<'END';
 psql -XAtq "$(pg_quorum uri --format=libpq) tcp_user_timeout=0" -c 'SELECT pg_sleep(300)' 2>&1 | grep -o -m 1 'timed out'
-while echo 'SELECT pg_sleep(0);'; do sleep 0.5; done 2>/dev/null |
-	timeout 30 psql -XAtq "$DATABASE_URL?tcp_user_timeout=2000&keepalives_idle=9&keepalives_interval=1" 2>&1 | grep -o -m 1 'timed out'
+until echo "$said" | grep -qx 1; do
+	said=$(while echo 'SELECT 1 FROM pg_sleep(0);'; do sleep 0.5; done 2>/dev/null |
+		timeout 30 psql -XAtq "$DATABASE_URL?tcp_user_timeout=2000&keepalives_idle=9&keepalives_interval=1" 2>&1)
+done
+echo "$said" | grep -o -m 1 'timed out' || echo "$said"
 until timeout 10 psql -XAtq "$DATABASE_URL" -c 'SELECT quorum.is_leader()'; do :; done
 END
 like(
