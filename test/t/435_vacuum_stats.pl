@@ -226,6 +226,10 @@ pretend($_, 'limit', 3000 * 8192 . "\n") for $first, $fourth;
 pretend($third, 'short', "some avg10=50.00 avg60=0.00 avg300=0.00 total=0\n");
 $cluster->wait_for_followers;
 
+# The old leader still counts the reads of its former sessions, and those of the inspection after its restart.
+$first->safe_psql('postgres', 'SELECT FROM quorum.check()');
+$first->safe_psql($_, 'SELECT pg_stat_reset()') for qw(postgres template1);
+
 # ---- a failover ----------------------------------------------------------------------------------
 
 knows($second, '900 200 300 100 1 t', 'the counters survive another switchover');
