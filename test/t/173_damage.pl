@@ -218,7 +218,13 @@ SKIP:
 		solved => sub { $_[0] =~ /^FAIL $other->{quorum_name}: .*index "names_a_key"/m });
 	$cluster->on($leader, $_) for 'REINDEX TABLE names', 'ALTER COLLATION common REFRESH VERSION';
 	# The pause between two inspections is 100 times their duration, which grows with the machine's load.
-	ok($cluster->wait_until('the end', sub { !grep { reason($_) ne '' } $cluster->nodes }, 300), 'a refresh ends the damage');
+	ok( $cluster->wait_until(
+			'the end',
+			sub {
+				!grep { reason($_) ne '' } $cluster->nodes;
+			},
+			300),
+		'a refresh ends the damage');
 	ok(!leader_has_moved(), '... and the leader has stayed');
 	$cluster->on($leader,
 		q{CREATE DATABASE old TEMPLATE template0 ENCODING 'UTF8' LOCALE_PROVIDER icu ICU_LOCALE 'en' COLLATION_VERSION '1'}
