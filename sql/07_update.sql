@@ -102,6 +102,12 @@ CREATE EXTENSION pg_quorum VERSION '1.9';
 ALTER EXTENSION pg_quorum UPDATE;
 SELECT count(*) AS different
 FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
+DROP EXTENSION pg_quorum;
+
+CREATE EXTENSION pg_quorum VERSION '2.0';
+ALTER EXTENSION pg_quorum UPDATE;
+SELECT count(*) AS different
+FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
 
 -- The update does not disclose a lag that the administrator has hidden.
 DROP EXTENSION pg_quorum;

@@ -1,6 +1,6 @@
 # PostgreSQL with pg_quorum: see docs/containers.md.  Build it in the top directory of the sources:
 #
-#   docker build -f control/container/Dockerfile -t pg-quorum:2.0-pg15 .
+#   docker build -f control/container/Dockerfile -t pg-quorum:2.1-pg15 .
 
 ARG DEBIAN_SUITE=bookworm
 

@@ -5,7 +5,7 @@
 name: pg-quorum
 
 x-member: &member
-  image: pg-quorum:2.0-pg15
+  image: pg-quorum:2.1-pg15
   pull_policy: never
   environment:
     PG_QUORUM_MEMBERS: pg-0,pg-1,pg-2

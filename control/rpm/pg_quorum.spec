@@ -30,7 +30,7 @@ elects the standby with the most WAL, and that server is promoted. No agent
 runs beside the servers.}
 
 Name:           pg_quorum
-Version:        2.0.0
+Version:        2.1.0
 Release:        1%{?dist}
 Summary:        High availability built into PostgreSQL
 License:        PostgreSQL
@@ -146,6 +146,9 @@ getent passwd postgres >/dev/null ||
 %{_unitdir}/pg_quorum-witness.service
 
 %changelog
+* Sat Jan 09 2027 The pg_quorum developers <pg_quorum@example.org> - 2.1.0-1
+- Release 2.1.
+
 * Tue Jan 05 2027 The pg_quorum developers <pg_quorum@example.org> - 2.0.0-1
 - Release 2.0.
 

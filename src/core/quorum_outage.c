@@ -62,9 +62,7 @@ quorum_outage_end(QuorumNode *node)
 void
 quorum_outage_learn_from_leader(QuorumNode *node, const QuorumMessage *message)
 {
-	/* COMPAT 1.9: its messages have no served_at. */
-	QuorumTime	served_at = message->served_at == 0 && message->gate_open ? message->sent_at :
-		message->served_at;
+	QuorumTime	served_at = message->served_at;
 
 	if (served_at != 0 && served_at < QUORUM_NEVER / 2 && node->trail.leader.tli == message->term)
 		begin_outage(node, node->now.mono - node->trail.way - served_at);

@@ -423,9 +423,6 @@ rival_requests(void)
 	request = pre_vote_request(2, 200);
 	request.backlog = 1;
 	test_claim(!yields_to(request, 0), "... but not to one with a replay backlog");
-	request = pre_vote_request(2, 200);
-	request.minor = QUORUM_PREVIOUS_MINOR;
-	test_claim(!yields_to(request, 0), "... nor to one of release 1.9, which yields to the lower ID");
 
 	follow_over_link(3, 0, 200, 0);
 	leader_resigns(QUORUM_RESIGN_POSTMASTER_DIED, QUORUM_NO_NODE);
@@ -447,15 +444,6 @@ rival_requests(void)
 	request = pre_vote_request(2, 50);
 	test_claim(test_answer(&host, &request) == QUORUM_REFUSED_NOT_READY,
 			   "a refusal in an earlier election does not count");
-
-	follow_over_link(3, 0, 100, 0);
-	leader_resigns(QUORUM_RESIGN_POSTMASTER_DIED, QUORUM_NO_NODE);
-	test_until_it_asks(&host);
-	request.minor = QUORUM_PREVIOUS_MINOR;
-	request.position.lsn++;
-	(void) test_answer(&host, &request);
-	test_claim(host.node.standing.election_at > host.now.mono + LEASE / 2,
-			   "a node that yields to release 1.9 sits out the next round");
 }
 
 /* Return how long after the leader's last heartbeat this node asks for pre-votes. */

@@ -10,7 +10,7 @@ static TestHost host;
 
 /* Deliver a heartbeat of node 2 for term 2.  Its clock is 7 s ahead of ours. */
 static void
-hear_leader(QuorumTime sent_at, bool of_1_9)
+hear_leader(QuorumTime sent_at)
 {
 	QuorumMessage beat = test_from(&host, 2, QUORUM_MSG_HEARTBEAT, 2);
 
@@ -19,22 +19,22 @@ hear_leader(QuorumTime sent_at, bool of_1_9)
 	beat.lease_us = LEASE;
 	beat.gate_open = true;
 	beat.sent_at = sent_at + 7000 * MS;
-	beat.served_at = of_1_9 ? 0 : beat.sent_at;
+	beat.served_at = beat.sent_at;
 	(void) test_message(&host, &beat);
 }
 
 static void
-test_follower(bool of_1_9)
+test_follower(void)
 {
 	QuorumTime	heard_at;
 
 	test_host_start(&host, 3);
 	heard_at = host.now.mono;
-	hear_leader(heard_at, of_1_9);
+	hear_leader(heard_at);
 	(void) test_tick_at(&host, heard_at + WAITED);
 	test_claim(host.node.outage.length_us == WAITED && host.node.outage.why == QUORUM_LOSS_SILENT &&
 			   strcmp(host.node.outage.leader, "n2") == 0, "an outage begins with the last heartbeat");
-	hear_leader(heard_at + MS, of_1_9);
+	hear_leader(heard_at + MS);
 	test_claim(host.node.outage.length_us > WAITED - LEASE / 10 && host.node.outage.length_us < WAITED,
 			   "... also if that was read late");
 }
@@ -76,8 +76,7 @@ test_winner(void)
 int
 main(void)
 {
-	test_follower(false);
-	test_follower(true);
+	test_follower();
 	test_winner();
 	return test_done();
 }

@@ -497,7 +497,7 @@ step_pooler()
 	# With pg-2 as the leader, the rollout needs at least two switchovers.
 	[ "$(leader)" = pg-2 ] || in_pod pg-0 pg_quorum switchover --to=pg-2
 	survive 'rollout of another image behind the poolers' without_errors \
-		roll_out --set image.tag=2.0-pg15-2,pooler.settings.default_pool_size=15
+		roll_out --set image.tag=2.1-pg15-2,pooler.settings.default_pool_size=15
 	wait_until 120 'pgbouncer has reloaded its settings' has_pool_size 15
 	survive_faults pg-pooler-0 pg-pooler-1
 
@@ -592,7 +592,7 @@ step_certificate()
 
 step_extension()
 {
-	follow image.tag=2.0-pg15-2
+	follow image.tag=2.1-pg15-2
 	verify 3
 	sql "$(leader)" 'CREATE EXTENSION hypopg'
 	for pod in pg-0 pg-1 pg-2; do wait_until 30 "$pod loads the extension" sql $pod 'SELECT hypopg_reset()'; done

@@ -148,7 +148,7 @@ build_variants()
 	git -C "$sources" archive --prefix=release-1.4/ $release_1_4 control/helm | tar -x -C "$LAB"
 	git -C "$sources" archive --prefix=release-1.9/ $release_1_9 | tar -x -C "$LAB"
 	online /sources/test/deploy/lab.sh _build bookworm 'pg15" .' /lab/release-1.9
-	online /sources/test/deploy/lab.sh _build bookworm '2.0-pg15-2"'
+	online /sources/test/deploy/lab.sh _build bookworm '2.1-pg15-2"'
 	online /sources/test/deploy/lab.sh _build trixie 'PG_MAJOR='
 }
 
@@ -224,7 +224,7 @@ action=${1:-}
 case $action in
 	test) run_test "$@" ;;
 	install) install_missing ;;
-	image) online /sources/test/deploy/lab.sh _build bookworm '2.0-pg15" .' ;;
+	image) online /sources/test/deploy/lab.sh _build bookworm '2.1-pg15" .' ;;
 	variants) build_variants ;;
 	start) start ;;
 	stop) stop ;;

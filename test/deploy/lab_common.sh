@@ -7,7 +7,7 @@ export LAB
 
 # The name under which lab.sh builds the image: the default of the Compose file and the chart.
 # shellcheck disable=SC2034
-IMAGE=docker.io/library/pg-quorum:2.0-pg15
+IMAGE=docker.io/library/pg-quorum:2.1-pg15
 
 fail() { echo "${0##*/}: $*" >&2; exit 1; }
 now_ms() { date +%s%3N; }

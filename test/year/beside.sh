@@ -261,7 +261,7 @@ subscribe() {
 # Create a private PostgreSQL installation with the previous release of pg_quorum. packages() updates it later.
 programs_of_release() {
 	local part released
-	released=$(ls -d "$(dirname "${BASH_SOURCE[0]}")"/../../{build/,}released/080c9ee5 2>/dev/null) || [ -n "$released" ] || { echo 'the last release was not built: make released'; return 1; }
+	released=$(ls -d "$(dirname "${BASH_SOURCE[0]}")"/../../{build/,}released/d827491f 2>/dev/null) || [ -n "$released" ] || { echo 'the last release was not built: make released'; return 1; }
 	for part in --bindir --pkglibdir --sharedir; do
 		part=$(pg_config $part) && echo "$part" >>parts && mkdir -p "programs$part" && cp -RL "$part/." "programs$part" || return
 	done

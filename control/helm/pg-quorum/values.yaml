@@ -10,7 +10,7 @@ fullnameOverride: ""
 # Build the image from control/container/Dockerfile, and push it to your registry.
 image:
   repository: pg-quorum
-  tag: 2.0-pg15
+  tag: 2.1-pg15
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
