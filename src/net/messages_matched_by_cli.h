@@ -18,6 +18,12 @@
 /* Ends the leader's finding about a damaged standby, which that standby reports in more detail. */
 #define PGQ_REPORTS_DAMAGE	" reports that it is damaged"
 
+/*
+ * The value of synchronous_standby_names with which a major upgrade makes commits wait for a second
+ * voter.  No standby has this name; "*" would also match a backup or a subscriber.
+ */
+#define PGQ_SECOND_VOTER_NAME	"pg_quorum_second_voter"
+
 /* Replaces the advice to run "pg_quorum settings" with these arguments, if that could not help. */
 #define PGQ_COMMAND_LINE_HINT \
 	"The server's command line overrides the configuration files. Set %s there on each member, then stop and start the servers, the leader last."

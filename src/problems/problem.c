@@ -125,6 +125,8 @@ const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT] = {
 	[PGQ_PROBLEM_CANNOT_REWIND] = PROBE_FAILURE(PGQ_WARNING, "could not be rewound"),
 	[PGQ_PROBLEM_CANNOT_CLONE] = PROBE_FAILURE(PGQ_WARNING, "could not be cloned"),
 	[PGQ_PROBLEM_NO_CLONE_SOURCE] = PROBE_FAILURE(PGQ_FAILURE, "no member could be cloned from it"),
+	[PGQ_PROBLEM_AWAITS_SECOND_VOTER] = {PGQ_FAILURE, .text = OWN_REASON,
+		.advice = "Join a standby."},
 
 	[PGQ_PROBLEM_PAUSED] = {PGQ_WARNING, .text = "automatic failover is paused until {detail}",
 		.reason = QUORUM_PAUSED_TEXT, .advice = "To end the pause, run:", .command = "pg_quorum resume"},

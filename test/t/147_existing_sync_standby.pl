@@ -1,4 +1,5 @@
 # Test that a primary's synchronous replication continues from "pg_quorum init" until a standby has become a voter.
+# Then test the value of synchronous_standby_names with which a major upgrade makes all commits wait for that.
 
 use QuorumTest;
 use IPC::Run ();
@@ -13,21 +14,26 @@ sub add_settings
 		join '', map { "$_\n" } "port = $port{$number}[0]", @lines);
 }
 
+sub psql { my (@options) = @_; return ('psql', '-Xqw', '-h', $sockets, '-p', $port{1}[0], '-d', 'postgres', @options) }
+
 # Start a commit on n1, and return its client once the commit waits for a standby.
 sub start_waiting_commit
 {
-	my ($id) = @_;
-	my $client = IPC::Run::start(
-		[ 'psql', '-Xqw', '-h', $sockets, '-p', $port{1}[0], '-d', 'postgres', '-c', "INSERT INTO t VALUES ($id)" ],
-		'<', \'', '>&', \my $output);
+	my ($id, @options) = @_;
+	my $insert = "INSERT INTO t VALUES ($id)";
+	my $client = IPC::Run::start([ psql(@options, '-c', $insert) ], '<', \'', '>&', \my $output);
 
 	wait_until('the commit waits',
-		sub { ask(1, q(SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ '^INSERT')) });
+		sub { ask(1, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query = '$insert'") });
 	return $client;
 }
 
 system_or_bail(qw(initdb -N -k --auth-local=peer --auth-host=scram-sha-256 -D), directory(1));
 add_settings(1, "unix_socket_directories = '$sockets'", 'max_wal_senders = 12', 'wal_retrieve_retry_interval = 100ms');
+add_settings(1, 'max_connections = 12');
+my $rules = slurp_file(directory(1) . '/pg_hba.conf');
+truncate(directory(1) . '/pg_hba.conf', 0);
+append_to_file(directory(1) . '/pg_hba.conf', "local all app trust\n$rules");
 pg_ctl(1, 'start');
 ask(1, 'CREATE TABLE t (id int)');
 system_or_bail('pg_basebackup', '-D', directory(2), '-h', $sockets, '-p', $port{1}[0], qw(-R -N -c fast));
@@ -69,5 +75,42 @@ wait_until("subscribers no longer wait on n$_", sub { ask($_, 'SHOW synchronized
 
 command_succeeds('the standby is removed', 'remove', 'n2', '-D', directory(1), '--yes');
 is(ask(1, 'INSERT INTO t VALUES (5) RETURNING id'), 5, '... and the former value does not return');
+
+# ---- the state after a major upgrade, with a learner that must not count ----
+
+ask(1, 'CREATE ROLE app LOGIN; GRANT ALL ON t TO app; CREATE SEQUENCE s');
+ask(1, 'ALTER SYSTEM SET synchronous_standby_names = pg_quorum_second_voter');
+pg_ctl(1, 'reload');
+wait_until('the setting', sub { ask(1, 'SHOW synchronous_standby_names') eq 'pg_quorum_second_voter' });
+
+for my $case (
+	[ 'an asynchronous commit waits for a second voter', 'SET synchronous_commit = off; INSERT INTO t VALUES (6)' ],
+	[ '... and so does a sequence value', q(SELECT nextval('s')) ],
+	[ '... even one that needs no WAL', q(SELECT nextval('s')) ])
+{
+	my $waiting = IPC::Run::start([ psql('-c', $case->[1]) ], '<', \'', '>&', \my $output);
+	my $cancel = q(SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep');
+
+	wait_until('the end of the client', sub { ask(1, $cancel); $waiting->pump_nb; !$waiting->pumpable });
+	$waiting->finish;
+	like($output, qr/ERROR: +canceling statement/, $case->[0]);
+}
+$client = start_waiting_commit(7);
+is((pg_ctl(1, 'restart'))[0], 0, 'the server can restart meanwhile');
+ok(!$client->finish, '... and the commit fails');
+wait_until('n1 leads', sub { (ask(1, 'SELECT quorum.is_leader()') // '') eq 't' });
+is(ask(1, 'SELECT count(*) FROM t WHERE id > 5'), 0, 'reads work, and show none of these rows');
+
+# Our own query needs a connection too, so the last client is a superuser.
+my @clients = ((map { start_waiting_commit($_, '-U', 'app') } 11 .. 18), start_waiting_commit(19));
+like((run_it(psql('-U', 'app', '-c', '')))[2], qr/connection slots are reserved/, 'clients take all connections');
+like(
+	(run_it('pg_quorum', 'status', '-D', directory(1)))[1],
+	qr/n1: after the major upgrade, commits wait until a standby has joined as a voter/,
+	'status reports what they wait for');
+my ($rc, $out, $err) = run_it('pg_quorum', 'join', place(4), @settings, "\@$token");
+is($rc, 0, 'a standby can still join') or BAIL_OUT("$out$err");
+is(scalar(grep { $_->finish } @clients), 9, '... and their commits are acknowledged');
+like_eventually(sub { ask(1, 'SHOW synchronous_standby_names') }, qr/^ANY 1 /, '... under the rule of the cluster');
 
 done_testing();

@@ -47,6 +47,7 @@ extern void pgq_reject_client_while_forming(const char *user_name) pg_attribute_
 
 extern bool pgq_own_session_has_name(const char *application) pg_attribute_hot;
 extern void pgq_own_session_disable_triggers(const struct Port *port) pg_attribute_hot;
+extern void pgq_own_session_allow_reserved_connection(const struct Port *port) pg_attribute_hot;
 
 /* ---- protect_role.c ----------------------------------------------------- */
 

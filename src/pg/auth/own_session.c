@@ -1,6 +1,6 @@
 /*
  * own_session.c
- *	  Keep users' event triggers out of the sessions of pg_quorum itself.
+ *	  Keep users' event triggers and connections from blocking the sessions of pg_quorum itself.
  *
  * A login trigger that writes must commit before its session can begin.  If that commit waits for
  * the member that is logging in for its rewind, the cluster never commits again.  A trigger that
@@ -13,6 +13,7 @@
 
 #include "access/xact.h"
 #include "miscadmin.h"
+#include "postmaster/postmaster.h"
 #include "utils/acl.h"
 #include "utils/guc.h"
 
@@ -20,6 +21,7 @@
 #include "base/compat.h"
 #include "base/libpq_backend.h"
 #include "base/program.h"
+#include "walsender/sync_standby_names.h"
 
 /*
  * Return true if the application_name, which may be NULL, is "pg_quorum" or "pg_quorum PURPOSE".
@@ -59,4 +61,17 @@ pgq_own_session_disable_triggers(const struct Port *port)
 		SetConfigOption("event_triggers", "off", PGC_SUSET, PGC_S_OVERRIDE);
 	else if (has_rolreplication(role))
 		RegisterXactCallback(skip_login_triggers, NULL);
+}
+
+/*
+ * While commits wait for a second voter, let a session of pg_quorum with REPLICATION use the
+ * reserved connections.  The waiting clients may have taken all others, and "pg_quorum join" must
+ * log in to end their wait.  Called after authentication.
+ */
+void
+pgq_own_session_allow_reserved_connection(const struct Port *port)
+{
+	if (pgq_sync_names_await_second_voter() && pgq_own_session_has_name(port->application_name) &&
+		has_rolreplication(get_role_oid(port->user_name, true)))
+		pgq_allow_reserved_connections(0);
 }

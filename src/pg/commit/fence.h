@@ -36,6 +36,8 @@ extern void pgq_fence_on_xact(XactEvent event) pg_attribute_hot;
  */
 extern void pgq_fence_wait_early(void);
 
+extern void pgq_fence_wait_for_second_voter(void) pg_attribute_hot;
+
 /*
  * Return true if the current transaction has an XID, or has finished a prepared transaction.
  * Meaningful in the pre-commit and commit callbacks.

@@ -27,6 +27,7 @@
 #include "stream/slots.h"
 #include "wal/wal_space_thresholds.h"
 #include "walarchive/walarchive.h"
+#include "walsender/sync_standby_names.h"
 #include "worker/worker.h"
 
 #define MEGABYTES(bytes)	((unsigned int) ((bytes) / (1024 * 1024) + 1))	/* rounded up */
@@ -494,6 +495,9 @@ pgq_reason_for_node_status(const QuorumView *view, QuorumReason *reason)
 		describe_stalled_replay(self, reason);
 	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER && !view->gate_open)
 		describe_closed_gate(view, reason);
+	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER && pgq_sync_names_await_second_voter())
+		pgq_reason_set(reason, PGQ_PROBLEM_AWAITS_SECOND_VOTER,
+					   "after the major upgrade, commits wait until a standby has joined as a voter");
 	if (is_empty(reason) && self != NULL)
 		pgq_health_describe_faults(self->lacks & QUORUM_DEGRADED_SEVERE, reason);
 	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER && view->standby_cluster)

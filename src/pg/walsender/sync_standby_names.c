@@ -20,6 +20,7 @@
 
 #include "base/shmem.h"
 #include "base/slot_name.h"
+#include "net/messages_matched_by_cli.h"
 #include "sync_standby_names.h"
 
 /*
@@ -59,6 +60,28 @@ pgq_sync_names_are_foreign(void)
 		return false;
 	list = strstr(names, " (" PGQ_SLOT_PREFIX);
 	return list == NULL || !isdigit((unsigned char) list[strlen(" (" PGQ_SLOT_PREFIX)]);
+}
+
+/*
+ * Return true if a major upgrade has left this server alone, and commits must wait for a second
+ * voter (rule Z9).  The end of that state is read from shared memory, because a backend reloads no
+ * settings while it waits.
+ */
+bool
+pgq_sync_names_await_second_voter(void)
+{
+	bool		is_reset;
+	bool		is_alone;
+
+	if (likely(SyncRepStandbyNames == NULL || strcmp(SyncRepStandbyNames, PGQ_SECOND_VOTER_NAME) != 0))
+		return false;
+	LWLockAcquire(SyncRepLock, LW_SHARED);
+	is_reset = WalSndCtl->sync_standbys_status == SYNC_STANDBY_INIT;
+	LWLockRelease(SyncRepLock);
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	is_alone = pgq_shared->view.outlook.voters < 2;
+	LWLockRelease(pgq_shared->lock);
+	return is_alone && !is_reset;
 }
 
 /*

@@ -17,6 +17,8 @@ extern void pgq_sync_names_format(const QuorumSyncRule *rule, char *names);
 
 extern bool pgq_sync_names_are_foreign(void);
 
+extern bool pgq_sync_names_await_second_voter(void) pg_attribute_hot;
+
 extern void pgq_sync_names_apply_in_walsender(void);
 
 extern void pgq_sync_names_note_remote_apply(XactEvent event) pg_attribute_hot;
