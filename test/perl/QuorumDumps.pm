@@ -1,9 +1,5 @@
 # QuorumDumps.pm
 #	  Compare the pg_dump output of two servers, ignoring a list of expected differences.
-#
-# "pg_quorum upgrade" has its own schema comparison (src/bin/upgrade/dump_normalize.c).  This module is
-# independent of it and stricter: it also compares rows, sequences, large objects, the full text of queries, and
-# database properties.
 package QuorumDumps;
 
 use strict;
@@ -41,24 +37,6 @@ my @of_any_upgrade = (
 		sub { s/\(ARRAY\[([^][]*)\]\)::text\[\]/'ARRAY[' . join(', ', map { "($_)::text" } split ', ', $1) . ']'/ge }
 	],);
 
-# Additional differences expected while one cluster is a logical replica of the other.
-my @of_a_copy = (
-	[
-		'The upgrade sends rows and commands with these, until its way back ends.',
-		sub { $_ = '' if $_[0] =~ /\bquorum_upgrade/ }
-	],
-	[
-		'Rows of unlogged tables are in no WAL, as the check says.',
-		sub {
-			$_ = ''
-			  if $_[0] =~ /; Type: TABLE DATA;/ && $_[1]{ $_[0] =~ s/Type: TABLE\K DATA//r } =~ /^CREATE UNLOGGED /m;
-		}
-	],
-	[
-		'Triggers that would work on rows that arrive rest in the cluster that follows.',
-		sub { s/^ALTER TABLE .* (?:ENABLE ALWAYS|ENABLE REPLICA|DISABLE) TRIGGER .*\n//mg }
-	],);
-
 # Dump a database, and return a hash that maps object names to their text.
 sub of
 {
@@ -87,23 +65,23 @@ sub objects
 
 sub evened_out
 {
-	my ($objects, $name, @reasons) = @_;
+	my ($objects, $name) = @_;
 	local $_ = $objects->{$name} // return '';
 
-	for my $reason (@reasons) { $reason->[1]->($name, $objects) }
+	for my $reason (@of_any_upgrade) { $reason->[1]->($name, $objects) }
 	return $_;
 }
 
 # Return a description of each object that differs between two dumps, with up to ten differing lines.
 sub differences
 {
-	my ($one, $other, $follows) = @_;
+	my ($one, $other) = @_;
 	my %names = (%$one, %$other);
 	my @found;
 
 	for my $name (grep { ($one->{$_} // '') ne ($other->{$_} // '') } sort keys %names)
 	{
-		my @texts = map { evened_out($_, $name, @of_any_upgrade, $follows ? @of_a_copy : ()) } $one, $other;
+		my @texts = map { evened_out($_, $name) } $one, $other;
 		next if $texts[0] eq $texts[1];
 		my %more;
 		$more{$_}++ for split /\n/, $texts[0];
@@ -115,11 +93,11 @@ sub differences
 	return @found;
 }
 
-# Assert that two dumps are equivalent.  Pass follows => 1 if one cluster is a logical replica of the other.
+# Assert that two dumps are equivalent.
 sub same
 {
-	my ($one, $other, $what, %option) = @_;
-	my @found = differences($one, $other, $option{follows});
+	my ($one, $other, $what) = @_;
+	my @found = differences($one, $other);
 
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	diag($_) for List::Util::head(20, @found);

@@ -10,13 +10,11 @@ use strict;
 use warnings;
 
 use File::Basename qw(basename);
-use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QuorumByCommand;
 use QuorumDumps;
 use QuorumPreload;
 use QuorumQuery;
-use QuorumRows;
 use QuorumStrict;
 use Test::More;
 
@@ -38,13 +36,6 @@ sub why_not
 {
 	return
 	  'no newer release of PostgreSQL with pg_quorum is installed beside this one: make releases RELEASES=15+18 has both';
-}
-
-# Return the options that the old cluster needs.  The short retry interval restarts logical replication workers
-# quickly; with the default of 5 s, the tests would spend most of their time waiting.
-sub settings
-{
-	return ('--set=wal_level=logical', '--set=wal_retrieve_retry_interval=500ms');
 }
 
 sub make_program
@@ -186,28 +177,25 @@ sub make_unusual
 	return;
 }
 
-my $host = 2;    # the member on whose host the upgraded copy is created
-
 # Create a cluster of $members members (one or two, default two) with a database "shop".  Returns the target
-# major version, the port for the upgraded copy, and the command that upgrades from the last member.
+# major version, and the command that upgrades the first member.
 sub cluster
 {
 	my ($members) = @_;
 	my $release = release();
-	my ($port, @programs) = $port{3}[0];
+	my @programs;
 
 	# PostgreSQL 16 cannot pose as 17, because the upgrade would then set event_triggers, which 16 lacks.
 	plan skip_all => why_not() if !$release && major() == 16;
-	QuorumStrict->import(without => ['final_reject']);    # it would hide the cluster-wide rules that the upgrade adds
 	my @initdb = unusual_settings();
+	push @settings, '--set=wal_level=logical', '--set=wal_retrieve_retry_interval=500ms';
 	my $http = '--http=127.0.0.1:' . PostgreSQL::Test::Cluster::get_free_port();
 	is( (run_it(
 			'pg_quorum', 'init', '--initdb', @initdb, $http, place(1), '--allow=127.0.0.1/32',
-			"--token-file=$token", settings(), @settings))[0],
+			"--token-file=$token", @settings))[0],
 		0,
 		'a cluster');
-	$host = $members // 2;
-	is((run_it('pg_quorum', 'join', place(2), settings(), @settings, "\@$token"))[0], 0, 'of two') if $host == 2;
+	is((run_it('pg_quorum', 'join', place(2), @settings, "\@$token"))[0], 0, 'of two') if ($members // 2) == 2;
 	if (!$release)
 	{
 		my $directory = PostgreSQL::Test::Utils::tempdir();
@@ -218,30 +206,7 @@ sub cluster
 	ask(1, q{ALTER ROLE CURRENT_USER PASSWORD 'known'});
 	ask(1, 'CREATE DATABASE shop');
 	$database = 'shop';
-	return ($release, $port, 'pg_quorum', 'upgrade', '-D', directory($host), "--to=$release", "--new-port=$port",
-		"--address=127.0.0.1:$port{3}[1]",
-		'--trust-table-owners', @programs);
-}
-
-# Join server 5 to the upgraded copy, as the cutover of a cluster of two requires.  It leads only as a last resort.
-sub add_standby
-{
-	my ($release) = @_;
-	my $command = program('pg_quorum');
-
-	run_it($command, 'token', '-D', directory($host) . ".$release", "--token-file=$token.new");
-	my ($rc, $out, $err) = run_it($command, 'join', place(5), '--set=quorum.priority=0', "\@$token.new");
-	return is($rc, 0, 'a standby joins the copy') || diag($out, $err);
-}
-
-# Skip the upgrade's slow initial checks, by creating the state of a run that was interrupted after them.  Tests
-# 340 and 341 cover the checks.
-sub pass_checks
-{
-	my ($release) = @_;
-	my $work = directory($host) . ".$release.work";
-	mkdir $work or die "$work: $!";
-	return append_to_file("$work/pg_quorum.upgrade", '');
+	return ($release, 'pg_quorum', 'upgrade', '--in-place', '-D', directory(1), "--to=$release", @programs);
 }
 
 # Run $sql in a single session in the database $in, and return the result or the error message.
@@ -259,62 +224,16 @@ sub at
 # Dump a database with the newer version's pg_dump.
 sub dump_of { my ($port, $in) = @_; return QuorumDumps::of(program('pg_dump'), $port, $in) }
 
-# Remove the upgraded copy, upgrade the leader in place, and check that the databases are unchanged.  Returns
-# the dumps taken just before the in-place upgrade.
+# Run the upgrade command, and check that the databases are unchanged.  Returns what the command has printed.
 sub in_place
 {
-	my ($release, $upgrade, @databases) = @_;
-	my ($rc, $out, $err) = run_it(@$upgrade, '--remove', '--yes');
-	is($rc, 0, 'the copy is removed') or diag($out, $err);
+	my ($upgrade, @databases) = @_;
 	my %before = map { $_ => dump_of($port{1}[0], $_) } @databases;
-	($rc, $out, $err) = run_it(qw(pg_quorum upgrade --in-place --yes -D),
-		directory(1), "--to=$release", grep { /^--new-bindir/ } @$upgrade);
+	my ($rc, $out, $err) = run_it(@$upgrade, '--yes');
 	is($rc, 0, 'the server is upgraded in place') or diag($out, $err);
 	diag($1) if $out =~ /(after \d+ s)/;
 	QuorumDumps::same($before{$_}, dump_of($port{1}[0], $_), "... with all of $_") for @databases;
-	return \%before;
-}
-
-# ---- clients that write to whichever cluster accepts writes ---------------------------------
-
-# Use trust authentication for the role "writer".  It connects once per row, and a password check would double
-# the cost.  The upgraded copy inherits this pg_hba.conf.
-sub let_writers_in
-{
-	my (@nodes) = @_;
-	for my $node (@nodes)
-	{
-		my $hba = directory($node) . '/pg_hba.conf';
-		my $rules = slurp_file($hba);
-		unlink $hba;
-		append_to_file($hba, "host shop writer 127.0.0.1/32 trust\n$rules");
-		ask($node, 'SELECT pg_reload_conf()');
-	}
-	return;
-}
-
-# Start three clients that insert into the tables "orders" and "keyless".  Each row contains the client's number
-# and a sequence number.
-sub clients
-{
-	my (@ports) = @_;
-	local $QuorumRows::pause = 500;    # shorter than a cutover, so every client tries to write during one
-	return QuorumRows->new(
-		'host='
-		  . join(',', ('127.0.0.1') x @ports)
-		  . ' port='
-		  . join(',', @ports)
-		  . ' dbname=shop user=writer password=known target_session_attrs=read-write connect_timeout=10',
-		map {
-			"BEGIN; INSERT INTO orders (writer, number, place) VALUES ($_, \$n, current_setting('server_version_num')); INSERT INTO keyless VALUES ($_, \$n); COMMIT"
-		} 1 .. 3);
-}
-
-sub more
-{
-	my ($clients) = @_;
-	my $before = $clients->done;
-	return wait_until('more rows', sub { $clients->done >= $before + 6 });
+	return $out . $err;
 }
 
 1;

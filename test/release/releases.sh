@@ -4,7 +4,7 @@
 #	in a Debian root file system or from conda-forge.  The tests can reach only the loopback network.
 #
 # usage, as root: [RELEASES="17 18 15+18"] [ONLY="sql 010"|all|2/4] [ROOTS=directory] test/release/releases.sh
-#	15+18 installs both releases and tests a major upgrade.  SEED and ROUNDS are passed to test 345.
+#	15+18 installs both releases and tests a major upgrade.
 #	ONLY=2/4 divides the tests that can depend on the release into four parts, and runs the second.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
@@ -72,7 +72,7 @@ in_root()
 		exec chroot "$root" env -i HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive \
 			${SEED:+SEED="$SEED"} ${ROUNDS:+ROUNDS="$ROUNDS"} ${MINUTES:+MINUTES="$MINUTES"} ${REGRESSION:+REGRESSION=/build/regression} \
 			${CHANGES:+CHANGES="$CHANGES"} ${CONFIGURATIONS:+CONFIGURATIONS="$CONFIGURATIONS"} ${CLUSTERS:+CLUSTERS="$CLUSTERS"} \
-			${UNUSUAL:+UNUSUAL=1} ${DATABASES:+DATABASES="$DATABASES"} ${TABLES:+TABLES="$TABLES"} ${JOBS:+JOBS="$JOBS"} CCACHE_NOHASHDIR=1 \
+			${UNUSUAL:+UNUSUAL=1} ${JOBS:+JOBS="$JOBS"} CCACHE_NOHASHDIR=1 \
 			PATH=/usr/lib/ccache:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
 			sh -euc "$@"' sh "$root" "$1" sh "$@"
 }
@@ -213,7 +213,7 @@ test_pair()
 	older=${1%+*} newer=${1#*+} root=$roots/$1 log=$roots/$1.log donor=$(has_release "${1%+*}")
 
 	if [ "$newer" -le 18 ] && command -v micromamba >/dev/null; then
-		test_conda "$1" "${ONLY:-341 349}"
+		test_conda "$1" "${ONLY:-340}"
 		return
 	fi
 	if [ -z "$donor" ] || [ ! -e "$roots/$newer/complete" ]; then
@@ -238,7 +238,7 @@ test_pair()
 		esac
 	fi
 	copy_sources "$root" && rm -rf "$root/build-newer" &&
-		in_root --net "$root" "$run_pair" "$older" "$newer" "${ONLY:-341 349}" >"$log" 2>&1 &&
+		in_root --net "$root" "$run_pair" "$older" "$newer" "${ONLY:-340 347}" >"$log" 2>&1 &&
 		confined --net sh test/deploy/packages/in_place.sh "$root.hosts" "$root" "$older" "$newer" >>"$log" 2>&1
 	status=$?
 	[ $status = 0 ] || show_failures "$log"

@@ -12,10 +12,8 @@ use QuorumMajorUpgrade;
 my $base = PostgreSQL::Test::Utils::tempdir();
 my $library = QuorumMajorUpgrade::group_of_processes("$base/group");
 
-my ($release, @with_copy) = QuorumMajorUpgrade::cluster(1);
-my @programs = grep { /^--new-bindir/ } @with_copy;
+my ($release, @upgrade) = QuorumMajorUpgrade::cluster(1);
 my ($data, $new, $unit) = (directory(1), directory(1) . ".$release", 'shop.service');
-my @upgrade = ('pg_quorum', 'upgrade', '--in-place', '-D', $data, "--to=$release", @programs);
 chomp(my $bindir = `pg_config --bindir`);
 sub write_row { return ask(1, 'INSERT INTO t DEFAULT VALUES RETURNING id') // '' }
 ask(1, 'CREATE TABLE t (id bigserial PRIMARY KEY)');

@@ -1,5 +1,5 @@
-# Upgrade the database that PostgreSQL's regression tests leave behind, and switch back.  It contains nearly every kind
-# of object.  Set REGRESSION to the src/test/regress directory of the PostgreSQL version under test.
+# Upgrade the database that PostgreSQL's regression tests leave behind.  It contains nearly every kind of object.
+# Set REGRESSION to the src/test/regress directory of the PostgreSQL version under test.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -7,9 +7,8 @@ use QuorumMajorUpgrade;
 
 plan skip_all => 'REGRESSION names no sources of PostgreSQL' unless $ENV{REGRESSION} && -d "$ENV{REGRESSION}/sql";
 
-push @settings, '--set=max_prepared_transactions=0', '--set=synchronous_commit=off', '--set=max_worker_processes=12';
-my ($release, $new_port, @upgrade) = QuorumMajorUpgrade::cluster();
-QuorumMajorUpgrade::pass_checks($release);
+push @settings, '--set=max_prepared_transactions=0', '--set=synchronous_commit=off';
+my ($release, @upgrade) = QuorumMajorUpgrade::cluster();
 $database = 'postgres';
 
 # ---- the database --------------------------------------------------------------------------------------
@@ -40,36 +39,9 @@ ask(1, $_) for 'ALTER TABLE tab_core_types DROP COLUMN aclitem', 'DROP TABLE gte
 my @positions = $release < 19 ? () : map { "UPDATE $_ = NULL" } 'tab_core_types SET pg_lsn',
   map { "brintest$_ SET lsncol" } '', '_multi', '_bloom';
 ask(1, $_) for @positions;
-# Give each table with generated columns a primary key on an ordinary column, as "upgrade --check" advises.
-is( ask(1, q{DO $$ DECLARE t regclass; k name; BEGIN
-	FOR t IN SELECT DISTINCT attrelid::regclass FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE attgenerated <> '' AND relkind = 'r' LOOP
-		FOR k IN SELECT conname FROM pg_constraint WHERE conrelid = t AND contype = 'p' LOOP EXECUTE format('ALTER TABLE %s DROP CONSTRAINT %I CASCADE', t, k); END LOOP;
-		EXECUTE format('ALTER TABLE %s ADD %I bigserial PRIMARY KEY', t, 'key_' || t::oid);
-	END LOOP; END $$}),
-	'',
-	'... which get a key');
 cmp_ok(ask(1, 'SELECT count(*) FROM pg_class WHERE oid > 16384'), '>', 1000, 'a database with everything');
 QuorumMajorUpgrade::make_unusual('regression');
 
-# ---- cut over, and switch back -------------------------------------------------------------------
-
-my $before = QuorumMajorUpgrade::dump_of($port{1}[0], 'regression');
-($rc, $out, $err) = run_it(@upgrade);
-is($rc, 0, 'the copy is ready') or diag($out, $err);
-QuorumMajorUpgrade::add_standby($release);
-($rc, $out, $err) = run_it(@upgrade, '--yes');
-is($rc, 0, 'clients change to it') or diag($out, $err);
-diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
-QuorumDumps::same(
-	map({ QuorumMajorUpgrade::dump_of($_, 'regression') } $port{1}[0], $new_port),
-	'... and find the same there',
-	follows => 1);
-($rc, $out, $err) = run_it(@upgrade, '--yes', '--back');
-is($rc, 0, '... and back') or diag($out, $err);
-diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
-QuorumDumps::same(
-	$before,
-	QuorumMajorUpgrade::in_place($release, \@upgrade, 'regression')->{regression},
-	'the copy has left nothing behind');
+QuorumMajorUpgrade::in_place(\@upgrade, 'regression');
 
 done_testing();

@@ -1,5 +1,5 @@
-# Upgrade the databases of real applications, and switch back.  The applications create their own schemas, and migrate
-# them while the upgraded copy is replicating.  APPLICATIONS=1 test/install-deps.sh installs them.
+# Upgrade the databases of real applications, which create their own schemas.  APPLICATIONS=1 test/install-deps.sh
+# installs them.
 
 use QuorumTest;
 use QuorumByCommand;
@@ -10,11 +10,9 @@ my $place = '/usr/local/lib/pg_quorum-applications';
 plan skip_all => "no applications are installed: APPLICATIONS=1 test/install-deps.sh does it"
   unless -d "$place/node_modules/unleash-server";
 
-push @settings, '--set=max_logical_replication_workers=12', '--set=max_worker_processes=20',
-  '--set=synchronous_commit=off';
-my ($release, $new_port, @upgrade) = QuorumMajorUpgrade::cluster();
+push @settings, '--set=synchronous_commit=off';
+my (undef, @upgrade) = QuorumMajorUpgrade::cluster();
 my $owner = ask(1, 'SELECT current_user');
-my ($rc, $out, $err);
 my @databases = qw(unleash wiki zabbix);
 
 # ---- the applications --------------------------------------------------------------------------------------
@@ -81,37 +79,11 @@ works('... and has a page', edit_page($port{1}[0], 'Written before.'));
 works('Zabbix has its tables', load_zabbix($port{1}[0], qw(schema.sql.gz images.sql.gz)));
 QuorumMajorUpgrade::make_unusual('zabbix');
 
-# ---- cut over, and switch back -------------------------------------------------------------------
+# ---- the upgrade ---------------------------------------------------------------------------------
 
-sub same
-{
-	my ($what) = @_;
-	QuorumDumps::same(
-		QuorumMajorUpgrade::dump_of($port{1}[0], $_),
-		QuorumMajorUpgrade::dump_of($new_port, $_),
-		"$what: $_", follows => 1) for @databases;
-	return;
-}
-
-($rc, $out, $err) = run_it(@upgrade);
-is($rc, 0, 'nothing is in the way, and the copy is ready') or diag($out, $err);
-QuorumMajorUpgrade::add_standby($release);
-works('Unleash brings its newest release, while the copy follows', migrate_unleash($port{1}[0], $migrations[-1]));
+QuorumMajorUpgrade::in_place(\@upgrade, @databases);
+works('Unleash completes its migrations', migrate_unleash($port{1}[0], $migrations[-1]));
 works('Zabbix gives its tables of values a key', load_zabbix($port{1}[0], 'history_pk_prepare.sql.gz'));
-works('somebody writes', edit_page($port{1}[0], 'Written meanwhile.'));
-($rc, $out, $err) = run_it(@upgrade, '--yes');
-is($rc, 0, 'clients change to it') or diag($out, $err);
-diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
-same('the same dumps');
-works('MediaWiki works there', edit_page($new_port, 'Written in the new release.'));
-($rc, $out, $err) = run_it(@upgrade, '--yes', '--back');
-is($rc, 0, '... and back') or diag($out, $err);
-diag($1) if $out =~ /(accepts writes after a pause of \S+ s)/;
-same('the same dumps again');
-works('MediaWiki works as before', edit_page($port{1}[0], 'Written in the old release.'));
-
-# ---- in-place upgrade ----------------------------------------------------------------------------
-
-QuorumMajorUpgrade::in_place($release, \@upgrade, @databases);
+works('MediaWiki works', edit_page($port{1}[0], 'Written in the new release.'));
 
 done_testing();

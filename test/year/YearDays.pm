@@ -84,7 +84,6 @@ my %of_features = (
 	pool => { switchover => 5, any_name => 5 },
 	feed => { orders => 8, orders_meanwhile => 5 },
 	subscriber => { prices => 8 },
-	major => { next_release => 2 },
 	tenant => { tenant => 60 },
 	manual => { withheld => 15 },
 	unattended => {});
@@ -102,7 +101,7 @@ my %at_once = (
 # Groups of mutually exclusive features.  A random cluster gets at most one feature from each group.
 my @choices = (
 	[qw(released)], [qw(encrypted)], [qw(witness site zones)], [qw(late)],
-	[qw(archive pgbackrest)], [qw(pool)], [qw(feed subscriber major)], [qw(tenant)],
+	[qw(archive pgbackrest)], [qw(pool)], [qw(feed subscriber)], [qw(tenant)],
 	[qw(manual)]);
 
 my %settings = (
@@ -560,21 +559,6 @@ sub orders_meanwhile
 }
 sub begin_subscriber { return ('pg_quorum settings -D n1 -U dba --yes wal_level=logical', 'feed', 'prices 100') }
 sub prices { return 'prices ' . one_of(10, 300, 2000) }
-
-sub begin_major { return 'ready n1' }
-
-sub next_release
-{
-	return quiet() if !may_lose_one();
-	my ($server, $table) = (host(), 'later' . ++$year->{made});
-	return (
-		"upgrade $server",
-		on_leader("CREATE TABLE $table AS SELECT generate_series(1, 100) AS id"),
-		one_of('quiet', 'crash "$(leader)"; everybody', typed('switchover')),
-		"there_and_back $server",
-		"upgrade $server --remove --yes",
-		on_leader("DROP TABLE $table"));
-}
 
 sub begin_late { return 'join_from n5 n1 --delay=6h' }
 

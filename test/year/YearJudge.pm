@@ -384,7 +384,7 @@ sub advice
 
 # The warnings that "pg_quorum check" may print for a healthy cluster, as [ pattern, condition that justifies it ].
 my @reasons = (
-	[ qr/^WARN .*(?:slot "|subscri|logical)/, sub { return -d 'feed' || -s 'next.release' } ],    # a major upgrade also uses logical replication
+	[ qr/^WARN .*(?:slot "|subscri|logical)/, sub { return -d 'feed' } ],
 	[ qr/^WARN \w+: the cluster knows of no base backup/, sub { return 1 } ],    # archiving may begin days before a backup
 	[ qr/^WARN .*hostssl record cannot match/, sub { return !-e 'root.crt' } ],
 	[ qr/^WARN (\w+): .*(?:is not encrypted|unencrypted) - /, sub { return -e "$_[0]/pg_quorum.secret" } ],    # the cluster was created without encryption

@@ -129,14 +129,13 @@ sub log_line
 	];
 }
 
-# Create a database with an awkward name.  pg_upgrade rejects some names, so a year with major upgrades drops the
-# database on the same day.
+# Create a database with an awkward name.
 sub new_database
 {
 	my ($year) = @_;
 	my $name = sprintf q{$'%d%s'}, ++$year->{made}, one_of(@names);
 	my ($create, $drop) = (line('create_database', $name, one_of(@database_options)), line('drop_database', $name));
-	return $year->{with}{major} ? [ $create, $drop ] : ([$create], $drop);
+	return ([$create], $drop);
 }
 
 my @actions = (

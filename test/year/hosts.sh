@@ -9,8 +9,6 @@
 . "${BASH_SOURCE[0]%/*}/beside.sh"
 # shellcheck source=test/year/apps.sh
 . "${BASH_SOURCE[0]%/*}/apps.sh"
-# shellcheck source=test/year/major.sh
-. "${BASH_SOURCE[0]%/*}/major.sh"
 # shellcheck source=test/year/tenant.sh
 . "${BASH_SOURCE[0]%/*}/tenant.sh"
 # shellcheck source=test/year/manual.sh

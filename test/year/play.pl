@@ -93,7 +93,7 @@ for my $number (1 .. @lines)
 	my $done =
 	  $line =~ /^quiet ?(\d*)$/
 	  ? quiet($1 || 1)
-	  : type($line, $line =~ /^(?:upgrade|there_and_back|restored)\b/ ? 600 : ());    # upgrades and restores need a longer timeout
+	  : type($line, $line =~ /^restored\b/ ? 600 : ());    # restores need a longer timeout
 	my $judged = time();
 
 	if (!@writers)

@@ -132,3 +132,16 @@ member_release_add_problems(Survey *survey)
 		survey->code = EXIT_DEGRADED;
 	destroyPQExpBuffer(others);
 }
+
+/*
+ * Print an error and return true if the cluster belongs to an unfinished upgrade with a copy, or if
+ * the query fails.  This release would stop the replication between the two clusters.
+ */
+bool
+refuse_if_upgraded_copy_exists(PGconn *leader)
+{
+	const char *exists = sql_get_value(leader, "SELECT " UPGRADED_COPY_EXISTS_SQL);
+
+	return exists == NULL ||
+		(is_true(exists) && !refuse(UPGRADED_COPY_TEXT, "First run " UPGRADED_COPY_STEP "."));
+}

@@ -106,9 +106,8 @@ choose_delayed_standby(const Survey *survey, const bool *tried)
 }
 
 /*
- * Return true if tables can be restored on this leader; otherwise print an error.  During a major
- * upgrade, one of the two clusters only replicates from the other.  Its sessions are read-only, and
- * clients would not see a table restored there anyway.
+ * Return true if tables can be restored on this leader; otherwise print an error.  A major upgrade
+ * makes the old cluster read-only, and clients would not see a table restored there anyway.
  */
 static bool
 leader_is_writable(PGconn *leader)

@@ -9,15 +9,12 @@
  */
 #include "undo.h"
 
-/*
- * List the publications that include table $1.  Those of "pg_quorum upgrade" are excluded, because
- * they also replicate the CREATE TABLE.
- */
+/* List the publications that include table $1. */
 static const char publications_sql[] =
 "SELECT pg_catalog.string_agg(pg_catalog.format('\"%s\"', p.pubname), ', ' ORDER BY p.pubname)"
 " FROM pg_catalog.pg_publication_tables p JOIN pg_catalog.pg_namespace n ON n.nspname = p.schemaname"
 " JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = p.tablename"
-" WHERE c.oid = pg_catalog.to_regclass($1) AND p.pubname !~ '^quorum_upgrade'";
+" WHERE c.oid = pg_catalog.to_regclass($1)";
 
 /*
  * If a publication includes the new table, make the table UNLOGGED before rows are copied into it.

@@ -64,7 +64,7 @@ plan_on_leader(Uninstall *uninstall)
 	if (members == NULL)
 		return false;
 	if (is_true(follows))
-		return refuse("cannot uninstall during a major upgrade, while this cluster replicates from another one", "Finish the upgrade first.");
+		return refuse("cannot uninstall during a major upgrade, while this cluster is read-only", "Finish or revert the upgrade first.");
 	for (int i = 0; i < PQntuples(members); i++)
 	{
 		if (is_true(result_field(members, i, "is_self")))

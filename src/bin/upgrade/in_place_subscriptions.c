@@ -43,7 +43,7 @@ typedef struct SavedSubscription
 } SavedSubscription;
 
 #define FROM_USER_SUBSCRIPTIONS \
-" FROM pg_subscription s WHERE s.subname <> '" UPGRADE_NAME "' AND s.subdbid =" \
+" FROM pg_subscription s WHERE s.subdbid =" \
 " (SELECT oid FROM pg_database WHERE datname = current_database())"
 
 /*
@@ -89,19 +89,21 @@ bool
 user_subscriptions_save(const UpgradeState *upgrade, const char *directory)
 {
 	PQExpBuffer text = createPQExpBuffer();
+	PGresult   *databases = sql_get_rows(upgrade->env.leader, "SELECT datname FROM pg_database"
+										 " WHERE datconnlimit <> -2 AND oid IN (SELECT subdbid FROM pg_subscription)");
+	bool		saved = databases != NULL;
 
-	foreach_replicated_database(database, upgrade)
+	for (int i = 0; saved && i < PQntuples(databases); i++)
 	{
-		PGconn	   *conn = old_cluster_connect(upgrade, database->name);
-		bool		saved = conn != NULL && append_subscription_states(conn, text);
+		PGconn	   *conn = old_cluster_connect(&upgrade->env, PQgetvalue(databases, i, 0));
 
+		saved = conn != NULL && append_subscription_states(conn, text);
 		PQfinish(conn);
-		if (!saved)
-			return false;
 	}
-	if (text->len > 0)
+	PQclear(databases);
+	if (saved && text->len > 0)
 		file_write_durably_or_exit(path_join(directory, SAVED_SUBSCRIPTIONS_FILE), text->data);
-	return true;
+	return saved;
 }
 
 /*

@@ -4,7 +4,7 @@
  *
  * They are taken from the leader's configuration files and command line.  pg_settings alone is not
  * enough: it omits placeholders such as "app.tenant", and hides a configured value if the session,
- * its role or its database overrides it.  cluster_config_diff.c verifies the result against the
+ * its role or its database overrides it.  settings_diff.c verifies the result against the
  * values that the two running servers report.
  */
 #include "upgrade.h"
@@ -49,12 +49,6 @@ const char configured_settings_sql[] =
 "name ~ '^(archive_|(quorum[.])?restore_)' OR name = ANY ('{recovery_end_command," \
 "recovery_min_apply_delay,synchronized_standby_slots,default_transaction_read_only}')"
 
-/* The same for what two servers on one host cannot share, as in an upgrade without --in-place. */
-#define IS_OMITTED_FROM_COPY \
-IS_OMITTED " OR name = ANY ('{listen_addresses,unix_socket_directories,cluster_name," \
-"quorum.http_address,quorum.priority,quorum.serve_reads}')" \
-" OR name ~ '_(file|directory)$' AND name IN (SELECT lower(name) FROM pg_settings)"
-
 /*
  * Query for the errors at which the server stops reading its files, so that pg_file_settings is
  * incomplete.  The excluded message only reports a pending restart.
@@ -67,21 +61,15 @@ static const char member_settings_sql[] =
 "SELECT string_agg(format('%s of %s', name, member), ', ' ORDER BY member, name)"
 " FROM quorum.setting_values WHERE member NOT IN ('', current_setting('quorum.node_name'))";
 
-static const char *
-omitted_condition(const UpgradeEnv *env)
-{
-	return env->in_place ? IS_OMITTED : IS_OMITTED_FROM_COPY;
-}
-
 /*
  * Return a query for the names and values of the settings that the new server inherits, in the
  * order in which they must be written.  It needs a superuser.
  */
 char *
-inherited_settings_query(const UpgradeEnv *env)
+inherited_settings_query(void)
 {
 	return psprintf("SELECT name, value FROM (%s) AS c WHERE NOT (%s OR %s) ORDER BY rank, seqno",
-					configured_settings_sql, IS_REPLACED, omitted_condition(env));
+					configured_settings_sql, IS_REPLACED, IS_OMITTED);
 }
 
 /*
@@ -108,7 +96,7 @@ inherited_settings_report_exceptions(UpgradeEnv *env)
 	char	   *omitted = query_value(env->leader,
 									  psprintf("SELECT string_agg(name, ', ' ORDER BY name) FROM (%s) AS c"
 											   " WHERE NOT (%s) AND (%s)", configured_settings_sql,
-											   IS_REPLACED, omitted_condition(env)),
+											   IS_REPLACED, IS_OMITTED),
 									  0, NULL, env->timeout_ms);
 	char	   *of_members =
 		query_value(env->leader, member_settings_sql, 0, NULL, env->timeout_ms);

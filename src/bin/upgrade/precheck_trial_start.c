@@ -151,12 +151,12 @@ read_startup_failure_reason(const char *log)
 
 	for (char *line; rest != NULL && (line = strsep(&rest, "\n")) != NULL;)
 	{
-		const char *fatal = log_line_error_message(line, true);
+		const char *fatal = strstr(line, "FATAL:  ");
 		const char *log_message = strstr(line, "LOG:  ");
 		const char *where = strstr(line, "CONTEXT:  ");
 
 		if (fatal != NULL)
-			append_unique_message(text, fatal);
+			append_unique_message(text, fatal + strlen("FATAL:  "));
 		else if (log_message != NULL)
 			before = log_message + strlen("LOG:  ");
 		else if (where != NULL && before != NULL)
@@ -185,6 +185,24 @@ isolate_test_server(const char *directory, const char *sockets)
 	settings_add(&settings, "log_min_messages", "warning");
 	settings_add(&settings, "lc_messages", "C");
 	file_write_secret(path, conf_text_with_settings(file_read_text_if_exists(path), &settings));
+}
+
+/*
+ * Query for the distinct versions of the predefined ICU collations.  The root collation and
+ * language-specific collations can report different versions.
+ */
+static const char icu_versions_sql[] =
+"SELECT coalesce(pg_catalog.string_agg(DISTINCT pg_catalog.pg_collation_actual_version(oid), ' '), '')"
+" FROM pg_catalog.pg_collation WHERE collprovider = 'i' AND oid < 16384";
+
+/* Return true if the two servers report different ICU collation versions. */
+static bool
+icu_versions_differ(PGconn *old, PGconn *new)
+{
+	char	   *before = sql_get_value(old, icu_versions_sql);
+	char	   *now = before != NULL ? sql_get_value(new, icu_versions_sql) : NULL;
+
+	return now != NULL && strcmp(before, now) != 0;
 }
 
 /*
@@ -222,8 +240,7 @@ start_and_stop_test_server(UpgradeState *upgrade, const char *directory)
 			!PQconnectionUsedPassword(conn))
 			reason = pg_strdup(PQerrorMessage(conn));
 		if (PQstatus(conn) == CONNECTION_OK)
-			(void) collations_compare_icu_versions(upgrade->env.leader, conn,
-												   &upgrade->env.icu_version_differs);
+			upgrade->env.icu_version_differs = icu_versions_differ(upgrade->env.leader, conn);
 		PQfinish(conn);
 	}
 	if (server_is_running(directory))
@@ -243,7 +260,7 @@ upgrade_check_server_starts(UpgradeEnv *env, const char *directory, const char *
 							const char *owner)
 {
 	UpgradeState trial = {.env = *env,.bootstrap_superuser = owner,.member_name = "trial",.host = "localhost",
-	.port = 5432,.quorum_port = default_quorum_port(5432),.password = ""};
+	.port = 5432,.quorum_port = default_quorum_port(5432)};
 	char	   *reason;
 
 	find_config_directory(&trial.env.old_server);

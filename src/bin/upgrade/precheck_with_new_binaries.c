@@ -7,7 +7,7 @@
  * an empty data directory in a temporary location.  The helpers for initdb and pg_upgrade are also
  * used for the upgrade itself.
  */
-#include "prechecks_and_shared_sql.h"
+#include "upgrade.h"
 
 #include <unistd.h>
 
@@ -26,7 +26,7 @@
  * A minor release of PostgreSQL can start to set an option on all new columns.  Later major
  * versions accept that option only from the minor release published at the same time.  For example,
  * 18.6 rejects pg_attver, which 15.20 sets.  "pg_upgrade --check" does not detect this, so the
- * upgrade would fail after the data has been copied.
+ * upgrade would fail while clients wait.
  */
 
 static const char column_options_sql[] =
@@ -67,7 +67,7 @@ static bool
 check_column_options_in_database(UpgradeEnv *env, const char *directory, const char *database,
 								 PQExpBuffer tested_options)
 {
-	PGconn	   *conn = old_cluster_connect_for_checks(env, database);
+	PGconn	   *conn = old_cluster_connect(env, database);
 	PGresult   *rows = conn != NULL ?
 		query_checked(conn, column_options_sql, 0, NULL, env->timeout_ms) : NULL;
 	bool		known = true;
@@ -255,7 +255,7 @@ check_settings_accepted(UpgradeEnv *env, const char *directory)
 	const char *arguments[] = {psprintf("%s/postgres", env->new_bindir), "-C", "max_connections", "-D",
 	directory, "-c", "lc_messages=C", NULL};
 	PGresult   *rows = query_checked(env->leader,
-									 psprintf("(%s) UNION %s", inherited_settings_query(env), role_settings_sql),
+									 psprintf("(%s) UNION %s", inherited_settings_query(), role_settings_sql),
 									 0, NULL, env->timeout_ms);
 	CollectedErrors errors = {.text = createPQExpBuffer(), .names = createPQExpBuffer()};
 	bool		accepted;
@@ -503,13 +503,6 @@ check_data_and_startup(UpgradeEnv *env, const char *directory, bool settings_acc
 		error = pg_upgrade_run_collect_errors(arguments, empty, session_options);
 		if (error == NULL)
 			OK("pg_upgrade %d finds no obstacles", env->new_version);
-		/* Logical slots do not matter, because the physical copy will not have them. */
-		else if (!env->in_place && strstr(error, "logical replication slots") != NULL)
-			OK("pg_upgrade %d finds no obstacles except logical slots, which remain in the old cluster",
-			   env->new_version);
-		else if (!env->in_place && strstr(error, "must allow connections") != NULL)
-			NOT_TESTED("pg_upgrade %d --check was skipped: it must connect to every database, but "
-					   "some do not allow connections", env->new_version);
 		else
 			FAIL(&env->report, "pg_upgrade %d reports a problem: %s", env->new_version, error);
 		if (upgrade_check_preload_libraries(env, empty) && settings_accepted)

@@ -2,9 +2,8 @@
  * run_pg_upgrade.c
  *	  Run pg_upgrade, and write the configuration of the new server.
  *
- * "pg_quorum upgrade" runs pg_upgrade on the physical copy, or with --in-place on the server
- * itself.  It uses --link, so the time depends on the number of tables, not on their size.  The new
- * data directory is built in the work directory and renamed at the end, so it is complete if it
+ * pg_upgrade runs with --link, so the time depends on the number of tables, not on their size.  The
+ * new data directory is built in the work directory and renamed at the end, so it is complete if it
  * exists under its final name.
  */
 #include "upgrade.h"
@@ -16,7 +15,6 @@
 #include "bin/host/member_keys.h"
 
 #define EARLIER_RUN_TIMEOUT_MS	120000
-#define WAL_SKIP_XLOGIDS		256	/* 256 units of 4 GB: the new WAL starts 1 TB ahead */
 
 /* ---- pg_upgrade ---- */
 
@@ -36,8 +34,8 @@ open_work_dir_for_lock(const UpgradeState *upgrade)
 
 /*
  * Request a fast shutdown of a server that an earlier pg_upgrade left running in "directory".
- * Unless "any" is true, only a server that uses our socket directory is stopped: with --in-place,
- * the regular member may be running there.
+ * Unless "any" is true, only a server that uses our socket directory is stopped, because the
+ * regular member may be running there.
  */
 static void
 stop_leftover_server(const UpgradeState *upgrade, const char *directory, bool any)
@@ -63,7 +61,7 @@ wait_for_earlier_pg_upgrade(const UpgradeState *upgrade, const char *old)
 	{
 		if (monotonic_ms() > deadline)
 			pg_fatal("an earlier run of pg_upgrade is still using \"%s\"; run the command again when it has exited", old);
-		stop_leftover_server(upgrade, old, !upgrade->env.in_place);
+		stop_leftover_server(upgrade, old, false);
 		stop_leftover_server(upgrade, path_join(upgrade->work_dir, "new"), true);
 		pg_usleep(200 * 1000);
 	}
@@ -82,7 +80,7 @@ pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old)
 
 	wait_for_earlier_pg_upgrade(upgrade, old);
 	(void) remove_tree(path_join(upgrade->work_dir, "new"));
-	remove_tablespace_version_dirs(old, psprintf("PG_%d_*", upgrade->env.new_version), false);
+	remove_tablespace_version_dirs(old, upgrade->env.new_version);
 	if (!file_exists(control) && rename(psprintf("%s.old", control), control) != 0 &&
 		errno != ENOENT)
 		pg_fatal("could not restore \"%s\": %m", control);
@@ -97,20 +95,17 @@ bool
 pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const char *directory)
 {
 	char	   *old_bindir = parent_directory(program("postgres"));
-	int			jobs = Min((int) sysconf(_SC_NPROCESSORS_ONLN), upgrade->database_count + 1);
 	const char *arguments[] = {psprintf("%s/pg_upgrade", upgrade->env.new_bindir), "--link",
 		"--old-bindir", old_bindir, "--new-bindir", upgrade->env.new_bindir,
 		"--old-datadir", old, "--new-datadir", directory,
-		"--old-port", "50432", "--new-port", "50433", "--jobs", psprintf("%d", jobs),
+		"--old-port", "50432", "--new-port", "50433", "--jobs", psprintf("%ld", sysconf(_SC_NPROCESSORS_ONLN)),
 		"--username", upgrade->bootstrap_superuser, "--socketdir", upgrade->socket_dir,
-		upgrade->env.in_place ? "--old-options" : NULL,
-		psprintf("-c config_file=%s/old.conf", upgrade->work_dir),
+		"--old-options", psprintf("-c config_file=%s/old.conf", upgrade->work_dir),
 	upgrade->env.new_version >= 17 ? "--new-options" : NULL, "-c event_triggers=off", NULL};
 	int			lock = open_work_dir_for_lock(upgrade);
 	char	   *error;
 
-	printf("%s with pg_upgrade %d\n", upgrade->env.in_place ? "upgrading the server" : "upgrading the copy",
-		   upgrade->env.new_version);
+	printf("upgrading the server with pg_upgrade %d\n", upgrade->env.new_version);
 	if (chdir(upgrade->work_dir) != 0 || flock(lock, LOCK_SH | LOCK_NB) != 0)
 		pg_fatal("could not use the working directory \"%s\": %m", upgrade->work_dir);
 	error = pg_upgrade_run_collect_errors(arguments, directory, "");
@@ -118,52 +113,18 @@ pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const cha
 	if (chdir("/") != 0 || error == NULL)
 		return error == NULL;
 	if (!interrupted())
-	{
-		pg_log_error("pg_upgrade %d could not upgrade the %s: %s", upgrade->env.new_version,
-					 upgrade->env.in_place ? "server" : "copy", error);
-		if (!upgrade->env.in_place)
-			pg_log_error_hint("The old cluster is unchanged. Correct the cause in the old cluster, "
-							  "cancel the upgrade with --remove, then start it again.");
-	}
+		pg_log_error("pg_upgrade %d could not upgrade the server: %s", upgrade->env.new_version, error);
 	return false;
-}
-
-/*
- * Use pg_resetwal to move the new cluster's WAL position and XID epoch ahead of the old cluster's,
- * so that applications never see these values go backwards at the cutover.
- *
- * A consumer that has stored an LSN of the old cluster would skip all changes below it, so the new
- * WAL starts 1 TB later.  Application queues rely on increasing xid8 values in the same way.  Until
- * the cutover, the new cluster would fall behind in XIDs, because applying the replicated changes
- * uses fewer of them than the old cluster does.  It therefore starts at the next epoch.
- */
-static bool
-advance_lsn_and_xid_epoch(const UpgradeState *upgrade, const char *directory)
-{
-	uint64		start = pgq_parse_lsn(upgrade->start_lsn);
-	const char *segment = psprintf("00000001%08X00000001", (uint32) (start >> 32) + WAL_SKIP_XLOGIDS);
-	const char *epoch = sql_get_value(upgrade->env.leader,
-									  "SELECT pg_catalog.div(pg_catalog.pg_snapshot_xmax("
-									  "pg_catalog.pg_current_snapshot())::text::numeric, 4294967296) + 1");
-	const char *arguments[] = {psprintf("%s/pg_resetwal", upgrade->env.new_bindir), "-l", segment, "-e", epoch,
-	directory, NULL};
-
-	return epoch != NULL && start != 0 && run_program(arguments, NULL, NULL);
 }
 
 /* ---- configuration of the new server ---- */
 
-/*
- * Add the settings that logical replication and the new version require.  Each database needs an
- * apply worker and a replication origin, in addition to the old cluster's limits.
- */
+/* Add the limits for the old cluster's workers, slots and subscriptions. */
 static void
 add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 {
 	static const char *const names[] = {"max_logical_replication_workers", "max_worker_processes",
 	"max_replication_slots"};
-
-	int			more = upgrade->env.in_place ? 0 : upgrade->database_count + 2;
 	char	   *slots;
 	PGresult   *row;
 
@@ -172,9 +133,8 @@ add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 		settings_add(settings, names[i],
 					 sql_get_value_or_exit(upgrade->env.leader,
 										   psprintf("SELECT greatest(current_setting('%s')::int4, (SELECT value::int4"
-													" FROM (%s) AS c WHERE name = '%s' AND value ~ '^[0-9]+$')) + %d",
-													names[i], configured_settings_sql, names[i],
-													more)));
+													" FROM (%s) AS c WHERE name = '%s' AND value ~ '^[0-9]+$'))",
+													names[i], configured_settings_sql, names[i])));
 	slots = !new_version_has_setting(&upgrade->env, "autovacuum_worker_slots") ? NULL :
 		sql_get_value_or_exit(upgrade->env.leader, "SELECT w.setting FROM pg_catalog.pg_settings w WHERE w.name = 'autovacuum_max_workers'"
 							  " AND w.setting::int4 > coalesce(pg_catalog.current_setting('autovacuum_worker_slots', true)::int4, 16)");
@@ -183,10 +143,9 @@ add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 	if (new_version_has_setting(&upgrade->env, "max_active_replication_origins"))
 		settings_add(settings, "max_active_replication_origins",
 					 sql_get_value_or_exit(upgrade->env.leader,
-										   psprintf("SELECT greatest(pg_catalog.current_setting("
-													"'max_active_replication_origins', true)::int4,"
-													" %d + pg_catalog.count(*)) FROM pg_catalog.pg_subscription",
-													upgrade->database_count + 10)));
+										   "SELECT greatest(pg_catalog.current_setting("
+										   "'max_active_replication_origins', true)::int4,"
+										   " 10 + pg_catalog.count(*)) FROM pg_catalog.pg_subscription"));
 	row = sql_get_rows(upgrade->env.leader, initdb_params_sql);
 	if (row != NULL && new_version_has_setting(&upgrade->env, "output_plugin_libraries"))
 		settings_add(settings, "output_plugin_libraries", pg_strdup(result_field(row, 0, "plugins")));
@@ -356,7 +315,7 @@ copy_auth_config_files(const UpgradeState *upgrade, const char *directory)
 bool
 new_server_write_config(const UpgradeState *upgrade, const char *directory)
 {
-	PGresult   *rows = sql_get_rows(upgrade->env.leader, inherited_settings_query(&upgrade->env));
+	PGresult   *rows = sql_get_rows(upgrade->env.leader, inherited_settings_query());
 	char	   *host;
 	char	   *port;
 	Setup		setup = {.server.directory = directory};
@@ -372,8 +331,6 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 	for (int i = 0; i < PQntuples(rows); i++)
 		conf_append_line(text, PQgetvalue(rows, i, 0), PQgetvalue(rows, i, 1), " ");
 	settings_add(&settings, "port", psprintf("%d", upgrade->port));
-	if (!upgrade->env.in_place)
-		settings_add(&settings, "listen_addresses", listen_addresses_override_for_host(upgrade->host, ""));
 	settings_add(&settings, "quorum.node_name", upgrade->member_name);
 	settings_add(&settings, "quorum.address", format_address(upgrade->host, upgrade->quorum_port));
 	/* Make clients with target_session_attrs=read-write skip the new server for now. */
@@ -390,29 +347,5 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 	setup_secrets(&setup);
 	PQclear(rows);
 	destroyPQExpBuffer(text);
-	return true;
-}
-
-/* ---- upgrading the copy ---- */
-
-/*
- * Create the new data directory from the recovered physical copy: run initdb and pg_upgrade,
- * advance the WAL position, write the configuration, and rename the directory to its final name.
- * Returns false on failure; the call can be repeated.
- */
-bool
-create_new_datadir_with_pg_upgrade(UpgradeState *upgrade)
-{
-	char	   *directory = path_join(upgrade->work_dir, "new");
-
-	pg_upgrade_undo_unfinished(upgrade, upgrade->clone.server.directory);
-	if (new_version_initdb(&upgrade->env, directory) == NULL ||
-		!pg_upgrade_run_link_mode(upgrade, upgrade->clone.server.directory, directory) ||
-		!advance_lsn_and_xid_epoch(upgrade, directory) ||
-		!new_server_write_config(upgrade, directory))
-		return false;
-	file_write_durably_or_exit(path_join(directory, UPGRADE_MARKER_FILE),
-							   psprintf("%s\n", upgrade->start_lsn));
-	rename_directory_durably(directory, upgrade->new_server.directory);
 	return true;
 }
