@@ -20,8 +20,10 @@
 
 #include "base/files.h"
 #include "confirmed_wal.h"
+#include "core/quorum_members.h"
 #include "ledger.h"
 #include "net/replace_file.h"
+#include "redo/early_replay.h"
 
 /* Base backups and pg_rewind skip this name. */
 #define POSITION_FILE		"pg_quorum/pgsql_tmp.confirmed"
@@ -88,13 +90,20 @@ remember_position(QuorumWalPos position)
 	SpinLockRelease(&shared->mutex);
 }
 
-/* Remember the position that the view confirms, if any.  Called by the quorum worker. */
+/*
+ * Remember the position that the view confirms, if any, and how far its leader has flushed the WAL.
+ * Called by the quorum worker.
+ */
 void
 pgq_confirmed_wal_publish(const QuorumView *view)
 {
 	XLogRecPtr	lsn = view->gate_open ? view->quorum_lsn : view->held_lsn;
+	const QuorumMemberView *leader = quorum_view_find(view, view->leader);
 
 	remember_position((QuorumWalPos) {view->term, lsn});
+	if (view->leader != QUORUM_NO_NODE)
+		pgq_early_replay_note_leader(view->term, leader != NULL && leader->position.tli == view->term ?
+									 leader->position.lsn : InvalidXLogRecPtr);
 }
 
 /*

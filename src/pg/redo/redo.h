@@ -4,7 +4,7 @@
  *
  * These functions run in the startup process, before or after PostgreSQL's redo function for a
  * record.  The exceptions are pgq_redo_dbcopy_record_dirs_before_rewind(), which runs in the
- * postmaster, and pgq_redo_locks_check_query(), which runs in a backend.
+ * postmaster, and the functions that take a range table, which run in a backend.
  */
 #ifndef PGQ_REDO_H
 #define PGQ_REDO_H
@@ -32,6 +32,7 @@ extern void pgq_redo_dropdb_kill_synced_slot_holders(XLogReaderState *record);
 
 extern void pgq_redo_locks_acquire_relation(const xl_standby_lock *lock);
 extern void pgq_redo_locks_resume_queries(TransactionId oldest_running);
+extern bool pgq_redo_reads_user_table(List *range_table);
 extern void pgq_redo_locks_check_query(List *range_table) pg_attribute_hot;
 extern bool pgq_redo_locks_replay(XLogReaderState *record);
 extern bool pgq_redo_locks_acquire_for_dropdb(XLogReaderState *record, LOCKTAG *tag);

@@ -154,6 +154,23 @@ pgq_redo_locks_resume_queries(TransactionId oldest_running)
 	ereport(LOG, (errmsg("quorum: this standby accepts queries again")));
 }
 
+/* Return true if the range table has a relation that is neither a system catalog nor a view. */
+bool
+pgq_redo_reads_user_table(List *range_table)
+{
+	ListCell   *cell;
+
+	foreach(cell, range_table)
+	{
+		const RangeTblEntry *entry = lfirst(cell);
+
+		if (entry->rtekind == RTE_RELATION && entry->relid >= FirstNormalObjectId &&
+			entry->relkind != RELKIND_VIEW)
+			return true;
+	}
+	return false;
+}
+
 /*
  * Raise an error if queries are suspended and this one reads a table.  Called in a backend before
  * a query or COPY.  The catalogs, and with them the monitoring views, remain readable.
@@ -161,23 +178,14 @@ pgq_redo_locks_resume_queries(TransactionId oldest_running)
 void
 pgq_redo_locks_check_query(List *range_table)
 {
-	ListCell   *cell;
-
-	if (pg_atomic_read_u32(&pgq_shared->queries_suspended) == 0 || !RecoveryInProgress())
-		return;
-	foreach(cell, range_table)
-	{
-		const RangeTblEntry *entry = lfirst(cell);
-
-		if (entry->rtekind == RTE_RELATION && entry->relid >= FirstNormalObjectId &&
-			entry->relkind != RELKIND_VIEW)
-			ereport(ERROR,
-					(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
-					 errmsg("cannot read tables while WAL replay lacks a lock"),
-					 errdetail("Transactions on the leader hold more locks than fit into the lock "
-							   "table of this standby."),
-					 errhint("Retry when these transactions have ended, or use another member.")));
-	}
+	if (pg_atomic_read_u32(&pgq_shared->queries_suspended) != 0 && RecoveryInProgress() &&
+		pgq_redo_reads_user_table(range_table))
+		ereport(ERROR,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("cannot read tables while WAL replay lacks a lock"),
+				 errdetail("Transactions on the leader hold more locks than fit into the lock "
+						   "table of this standby."),
+				 errhint("Retry when these transactions have ended, or use another member.")));
 }
 
 /*

@@ -20,11 +20,14 @@
 #include "postgres.h"
 
 #include "miscadmin.h"
+#include "storage/ipc.h"
 
+#include "backlog_receiver.h"
 #include "base/compat.h"
 #include "credentials/passfile.h"
 #include "follow_leader.h"
 #include "net/clock.h"
+#include "redo/early_replay.h"
 #include "stream.h"
 #include "walreceiver_timeouts.h"
 #include "wal/walsync.h"
@@ -95,10 +98,15 @@ conn_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 	(real_functions->walrcv_endstreaming) (resolve_connection(conn), next_tli);
 }
 
+/* Also tell early_replay.c about each message of the member's stream, whichever process has it. */
 static int
 conn_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 {
-	return (real_functions->walrcv_receive) (resolve_connection(conn), buffer, wait_fd);
+	int			length = (real_functions->walrcv_receive) (resolve_connection(conn), buffer, wait_fd);
+
+	if (length > 0 && pgq_shared->stream.pid == MyProcPid)
+		pgq_early_replay_note_message(pgq_shared->stream.tli, *buffer, length);
+	return length;
 }
 
 static void
@@ -204,6 +212,22 @@ take_early_connection(QuorumNodeId member)
 }
 
 /*
+ * Let recovery replay the early commits of our last stream, because the history of the leader of
+ * "term" will be compared with the replay position (rule U6).  If that takes long, exit and leave
+ * the leader to the backlog receiver.
+ */
+static void
+await_replay_of_early_wal(QuorumTerm term)
+{
+	QuorumWalPos end;
+
+	end.lsn = GetWalRcvFlushRecPtr(NULL, &end.tli);
+	pgq_early_replay_note_leader(term, InvalidXLogRecPtr);
+	if (first_conn != NULL && pgq_early_replay_is_early(end) && pgq_backlog_is_worth_handover(end.tli))
+		proc_exit(0);
+}
+
+/*
  * Wait until there is a leader, and connect to it or to the member that cascades its WAL.  Sets
  * *source and *term, and always returns the handle of this process's first connection.
  *
@@ -245,6 +269,7 @@ pgq_stream_conn_await_leader_and_connect(const char *appname, QuorumNodeId *sour
 		{
 			close_early_connection();
 			early.member = QUORUM_NO_NODE;
+			await_replay_of_early_wal(*term);
 			set_current_connection(conn);
 			return first_conn;
 		}

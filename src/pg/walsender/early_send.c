@@ -9,7 +9,8 @@
  * The walsender's main loop reaches its socket only through PqCommMethods, so we install a wrapped
  * copy of that table.  The wrappers append unflushed WAL, read by wal_buffer_read.c, to what the
  * loop has sent, and suppress the same bytes when the loop sends them after the flush.  Each byte
- * is sent once, in order.
+ * is sent once, in order.  The suppressed message becomes a keepalive, from which the standby
+ * learns that it may replay that WAL (see early_replay.c).
  *
  * Restrictions:
  *
@@ -25,6 +26,7 @@
 #include <time.h>
 
 #include "access/xlog.h"
+#include "access/xlogrecovery.h"
 #include "miscadmin.h"
 #include "port/pg_bswap.h"
 #include "portability/instr_time.h"
@@ -37,6 +39,7 @@
 #include "base/server_layout.h"
 #include "base/shmem.h"
 #include "early_send.h"
+#include "redo/early_replay.h"
 #include "send_order.h"
 #include "sync_standby_names.h"
 #include "wal/block_wal_writes.h"
@@ -401,7 +404,7 @@ send_unflushed_wal(void)
 	delayed = pgq_send_order_await_other_standby(sent_upto, end);
 	message[0] = 'w';
 	write_uint64_be(message + 1, sent_upto);
-	write_uint64_be(message + 9, end);
+	write_uint64_be(message + 9, GetFlushRecPtr(NULL));
 	write_uint64_be(message + 17, GetCurrentTimestamp());
 	real_methods->putmessage_noblock('d', message, HEADER_SIZE + (end - sent_upto));
 	sent_upto = end;
@@ -470,8 +473,34 @@ early_putmessage(char type, const char *data, size_t size)
 	return real_methods->putmessage(type, data, size);
 }
 
+/* Report the flush position in the header of this XLogData message, without the WAL (rule U6). */
+static void
+put_keepalive_instead(const char *data)
+{
+	char		keepalive[1 + 2 * sizeof(uint64) + 1] = {'k'};
+
+	memcpy(keepalive + 1, data + 1 + sizeof(uint64), 2 * sizeof(uint64));
+	real_methods->putmessage_noblock('d', keepalive, sizeof(keepalive));
+}
+
+/* A read replica that was a voter a moment ago must not pass on its early WAL (rule U2). */
+static void
+reject_cascading_of_early_wal(XLogRecPtr end)
+{
+	QuorumWalPos position = {0, end};
+
+	if (!RecoveryInProgress())
+		return;
+	(void) GetXLogReplayRecPtr(&position.tli);
+	if (pgq_early_replay_is_early(position))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot send WAL up to %X/%X because the leader may not have flushed it",
+						LSN_FORMAT_ARGS(end))));
+}
+
 /*
- * Wrapper for pq_putmessage_noblock(), through which the walsender sends flushed WAL.  Drops or
+ * Wrapper for pq_putmessage_noblock(), through which the walsender sends flushed WAL.  Replaces or
  * trims an XLogData message whose WAL we have already sent early, and applies send_order.c.
  */
 static void
@@ -488,7 +517,11 @@ early_putmessage_noblock(char type, const char *data, size_t size)
 		return;
 	}
 	if (end <= sent_upto)
+	{
+		put_keepalive_instead(data);
 		return;
+	}
+	reject_cascading_of_early_wal(end);
 	(void) pgq_send_order_await_other_standby(Max(start, sent_upto), end);
 	pgq_xlogdata_put_part(real_methods, data, start, Max(start, sent_upto), end);
 	sent_upto = end;
