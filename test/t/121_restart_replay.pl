@@ -14,6 +14,7 @@ my ($segment, $page) = (2**20, 8192);
 my $shim = QuorumPreload::library('shim', slurp_file("$FindBin::RealBin/../fault/shim.c"), '-D_GNU_SOURCE');
 
 # The file "scan_fault" has an LSN and an errno.  From there on, only recovery can read the WAL; errno 0 gives zeros.
+# The file "boot_fault" does the same to the scan before recovery.
 my $scan_fault = QuorumPreload::library('scan_fault', <<'C');
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -22,6 +23,7 @@ my $scan_fault = QuorumPreload::library('scan_fault', <<'C');
 #include <string.h>
 #include <unistd.h>
 extern void *MyBgworkerEntry __attribute__((weak));
+extern char InRecovery __attribute__((weak)), IsUnderPostmaster __attribute__((weak));
 ssize_t pread(int fd, void *buffer, size_t length, off_t offset)
 {
 	ssize_t result = ((ssize_t (*)(int, void *, size_t, off_t)) dlsym(RTLD_NEXT, "pread"))(fd, buffer, length, offset);
@@ -29,8 +31,8 @@ ssize_t pread(int fd, void *buffer, size_t length, off_t offset)
 	int error;
 	FILE *file;
 
-	if (!&MyBgworkerEntry || !MyBgworkerEntry || result < 16 || *(unsigned short *) buffer >> 8 != 0xD1 ||
-		!(file = fopen("scan_fault", "r")))
+	if (!&MyBgworkerEntry || !IsUnderPostmaster || InRecovery || result < 16 || *(unsigned short *) buffer >> 8 != 0xD1 ||
+		!(file = fopen(MyBgworkerEntry ? "scan_fault" : "boot_fault", "r")))
 		return result;
 	memcpy(&address, (char *) buffer + 8, 8);
 	if (fscanf(file, "%llu %d", &from, &error) == 2 && address >= from)
@@ -139,6 +141,9 @@ sub ask_about_slow
 {
 	return $cluster->ask($leader, "SELECT $_[0] FROM quorum.members WHERE name = '$slow->{quorum_name}'") // '';
 }
+
+# After a read error, a former leader does not know the end of its WAL, and performs crash recovery.
+sub force_crash_recovery { return append_to_file("$directory/boot_fault", ($begin + $segment) . ' 5') }
 
 $leader->safe_psql('postgres', 'CREATE TABLE t (id serial)');
 
@@ -251,6 +256,7 @@ is_on_all_members($cluster, '... and has every row');
 $cluster->let_lead($slow);
 write_since_restartpoint();
 $leader = $cluster->fail_over($slow);
+force_crash_recovery();
 restart_held();
 $cluster->wait_for_followers;
 like(
@@ -269,9 +275,22 @@ $cluster->kill_all($slow);
 my ($switch) = slurp_file((sort glob "$directory/pg_wal/*.history")[-1]) =~ /^$tli\t(\S+)/m;
 $tli = $leader->safe_psql('postgres', 'SELECT term FROM quorum.status');
 erase_from(lsn_number($switch));
+
+# With this setting, replay requests a restartpoint for each segment, as it does after a crash during a checkpoint.
+unlink "$directory/boot_fault";
+$slow->append_conf('postgresql.conf', "min_wal_size = 2MB\nmax_wal_size = 2MB");
 like(restart_held(), qr/ends before the newest timeline/, 'a timeline without a record is left to recovery');
 release_replay($slow);
 is_on_all_members($cluster, 'the former leader has every row');
+$slow->append_conf('postgresql.conf', 'max_wal_size = 1GB');
+$slow->reload;
+
+# This restartpoint is skipped, or writes a page.  Either way it advances the point unless the checkpointer is stuck.
+$flushed = $leader->safe_psql('postgres', 'SELECT pg_current_wal_flush_lsn()');
+commit_row($cluster, $leader);
+$cluster->wait_for_replay($slow);
+is($slow->safe_psql('postgres', "CHECKPOINT; SELECT min_recovery_end_lsn > '$flushed' FROM pg_control_recovery()"),
+	't', '... and its minRecoveryPoint covers the pages that it writes, for a backup or a second crash');
 
 # ---- a former leader that has diverged ----
 
@@ -295,7 +314,9 @@ $leader->safe_psql('postgres',
 );
 my $rewind_verdict = qr/must be rewound|after it has replayed its local WAL/;
 diverge();
+force_crash_recovery();
 restart_held();
+unlink "$directory/boot_fault";
 like(log_until($rewind_verdict), qr/must be rewound/, 'a diverged leader requests its rewind before its replay');
 release_replay($slow);
 is_on_all_members($cluster, '... and then has every row');

@@ -150,7 +150,7 @@ pgq_request_restart(PgqRestartMode mode, const char *reason)
 			(stops ? errmsg("quorum: shutting down this server: %s", reason) :
 			 errmsg("quorum: restarting in place as a standby: %s", reason),
 			 stops || mode != PGQ_RESTART_IMMEDIATE ? 0 :
-			 errdetail("The restart skips the shutdown checkpoint, so PostgreSQL will report that it was not properly shut down.")));
+			 errdetail("The restart skips the shutdown checkpoint, so PostgreSQL will report that it was interrupted.")));
 	pg_atomic_fetch_add_u32(&pgq_shared->restart_signals, 1);
 	if (kill(PostmasterPid, mode == PGQ_RESTART_IMMEDIATE ? SIGQUIT : SIGINT) != 0)
 		ereport(LOG,

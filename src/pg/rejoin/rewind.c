@@ -6,6 +6,7 @@
  */
 #include "postgres.h"
 
+#include "common/controldata_utils.h"
 #include "datatype/timestamp.h"
 #include "utils/timestamp.h"
 
@@ -42,6 +43,21 @@ check_hints(void *argument)
 		check->told->permanent_failure = true;
 }
 
+/*
+ * pg_rewind undoes the WAL only up to minRecoveryPoint, which crash recovery does not maintain.  So
+ * we do not rely on it for any rewind (rule W21).  If the rewind is abandoned, the saved pg_control
+ * is restored.  pg_rewind itself rejects a file with a wrong checksum.
+ */
+static void
+include_all_local_wal(const PgqJournal *journal)
+{
+	ControlFileData control;
+
+	if (pgq_controlfile_read(PGQ_PARKED_DATA, &control) &&
+		pgq_controlfile_advance_min_recovery_point(&control, journal->end))
+		update_controlfile(PGQ_PARKED_DATA, &control, true);
+}
+
 bool
 pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewindResult *told)
 {
@@ -60,6 +76,7 @@ pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewind
 		told->connected = true; /* the source is not at fault */
 		return false;
 	}
+	include_all_local_wal(journal);
 	pgq_rewind_patch_target_timeline();
 	if (standby != NULL ?
 		!pgq_rejoin_peer_init_conninfo(&source, standby->name, standby->host, standby->pg_port) :

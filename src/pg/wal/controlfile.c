@@ -9,8 +9,6 @@
 
 #include "access/xlog.h"
 #include "common/controldata_utils.h"
-#include "miscadmin.h"
-#include "storage/lwlock.h"
 #include "storage/shmem.h"
 
 #include "controlfile.h"
@@ -44,25 +42,23 @@ pgq_controlfile_is_clean_shutdown(const char *datadir)
 		(control.state == DB_SHUTDOWNED || control.state == DB_SHUTDOWNED_IN_RECOVERY);
 }
 
-/*
- * Durably advance minRecoveryPoint to the end of flushed WAL that has not been replayed yet, as its
- * replay would.  Returns false if the server's copy of pg_control in shared memory is not found.
- */
-bool
-pgq_controlfile_advance_min_recovery_point(TimeLineID tli, XLogRecPtr lsn)
+/* Return the server's copy of pg_control in shared memory, or NULL if it is not found. */
+ControlFileData *
+pgq_controlfile_in_shmem(void)
 {
 	bool		found;
 	ControlFileData *control = ShmemInitStruct("Control File", sizeof(ControlFileData), &found);
 
-	if (!found || control->system_identifier != GetSystemIdentifier())
+	return found && control->system_identifier == GetSystemIdentifier() ? control : NULL;
+}
+
+/* Advance minRecoveryPoint in *control to the end of a record.  Returns true if it has changed. */
+bool
+pgq_controlfile_advance_min_recovery_point(ControlFileData *control, QuorumWalPos end)
+{
+	if (control->minRecoveryPoint >= end.lsn)
 		return false;
-	LWLockAcquire(ControlFileLock, LW_EXCLUSIVE);
-	if (control->minRecoveryPoint < lsn)
-	{
-		control->minRecoveryPoint = lsn;
-		control->minRecoveryPointTLI = tli;
-		update_controlfile(DataDir, control, true);
-	}
-	LWLockRelease(ControlFileLock);
+	control->minRecoveryPoint = end.lsn;
+	control->minRecoveryPointTLI = end.tli;
 	return true;
 }

@@ -11,7 +11,9 @@
  * For rewound or cloned data, the scan also finds how much WAL they need to become consistent.  A
  * rewind usually has not copied all of that (rule W16).
  *
- * Runs in the backlog receiver while the startup process replays.  No process writes WAL meanwhile.
+ * That scan runs in the backlog receiver while the startup process replays.  After the crash of a
+ * primary, the startup process also scans before it replays, to set minRecoveryPoint (rule W22).
+ * No process writes WAL during a scan.
  */
 #include "postgres.h"
 
@@ -24,6 +26,8 @@
 #include "miscadmin.h"
 #include "storage/lwlock.h"
 
+#include "base/files.h"
+#include "base/log_event_watch.h"
 #include "controlfile.h"
 #include "startup_scan.h"
 #include "walfiles.h"
@@ -42,6 +46,9 @@ typedef struct Scan
 	XLogRecPtr	last_checkpoint;	/* start of the last checkpoint record that was read */
 	bool		copies_database;	/* a record copies a database file by file */
 } Scan;
+
+/* The history of the newest local timeline. */
+static PgqTimelines newest_history;
 
 static bool
 read_bytes(Scan *scan, XLogRecPtr page, void *buffer, int length)
@@ -106,6 +113,26 @@ read_records(XLogReaderState *reader, const PgqTimelines *history, QuorumWalPos 
 		if (scan->backup_start != InvalidXLogRecPtr)
 			note_record_of_copy(reader, *end);
 	}
+}
+
+static bool
+load_newest_history(const ControlFileData *control)
+{
+	return pgq_timeline_load(&newest_history,
+							 findNewestTimeLine(control->checkPointCopy.ThisTimeLineID));
+}
+
+/* Set *end to the end of the records that recovery will read.  The caller frees the result. */
+static XLogReaderState *
+read_from_checkpoint(Scan *scan, const ControlFileData *control, QuorumWalPos *end)
+{
+	XLogReaderState *reader = pgq_walread_allocate(read_page, scan);
+
+	*end = (QuorumWalPos) {control->checkPointCopy.ThisTimeLineID, control->checkPointCopy.redo};
+	scan->pages.part = newest_history.count - 1;
+	reader->system_identifier = GetSystemIdentifier();
+	read_records(reader, &newest_history, end);
+	return reader;
 }
 
 /*
@@ -188,9 +215,8 @@ check_end(XLogReaderState *reader, QuorumWalPos end, const ControlFileData *cont
 const char *
 pgq_startup_scan(PgqScanResult *result)
 {
-	static PgqTimelines history;
 	QuorumWalPos *end = &result->end;
-	Scan		scan = {.pages = {&history, 0, -1, 0, NULL}};
+	Scan		scan = {.pages = {&newest_history, 0, -1, 0, NULL}};
 	ControlFileData control;
 	XLogReaderState *reader;
 	const char *doubt;
@@ -207,18 +233,72 @@ pgq_startup_scan(PgqScanResult *result)
 	scan.backup_start = control.backupStartPoint;
 	if (control.backupEndPoint != InvalidXLogRecPtr)
 		scan.backup_end = (QuorumWalPos) {control.minRecoveryPointTLI, control.minRecoveryPoint};
-	*end = (QuorumWalPos) {control.checkPointCopy.ThisTimeLineID, control.checkPointCopy.redo};
-	if (!pgq_timeline_load(&history, findNewestTimeLine(end->tli)))
+	if (!load_newest_history(&control))
 		return "The timeline history could not be read.";
 
-	scan.pages.part = history.count - 1;
-	reader = pgq_walread_allocate(read_page, &scan);
-	reader->system_identifier = GetSystemIdentifier();
-	read_records(reader, &history, end);
+	reader = read_from_checkpoint(&scan, &control, end);
 	doubt = check_end(reader, *end, &control);
 	result->needed = scan.backup_end;
 	result->later_checkpoint = scan.last_checkpoint > control.checkPoint;
 	XLogReaderFree(reader);
 	pgq_walread_close(&scan.pages);
 	return doubt;
+}
+
+/*
+ * Set minRecoveryPoint to the end of the WAL, as crash recovery does when it gets there.  PostgreSQL
+ * then enters archive recovery directly.  It writes pg_control only after it has synced the WAL.
+ * If the end is in doubt, it performs crash recovery.
+ *
+ * Called in the startup process.  The shared lock keeps a timed restartpoint from seeing the old
+ * value, without blocking the quorum worker.  No other process uses the value yet.
+ */
+static void
+set_min_recovery_point(const char *message)
+{
+	ControlFileData *control = pgq_controlfile_in_shmem();
+	Scan		scan = {.pages = {&newest_history, 0, -1, 0, NULL}};
+	QuorumWalPos end;
+	const PgqTimelinePart *part;
+
+	if (control == NULL)
+		return;
+	LWLockAcquire(ControlFileLock, LW_SHARED);
+	XLogReaderFree(read_from_checkpoint(&scan, control, &end));
+	pgq_walread_close(&scan.pages);
+	part = pgq_timeline_find(&newest_history, end.tli);
+	if (!scan.read_failed && end.lsn > control->checkPoint && part != NULL &&
+		(part->end == InvalidXLogRecPtr || end.lsn <= part->end))
+		(void) pgq_controlfile_advance_min_recovery_point(control, end);
+	LWLockRelease(ControlFileLock);
+}
+
+/* Return true after the crash of a primary, also if its crash recovery was interrupted. */
+static bool
+is_of_crashed_primary(const ControlFileData *control)
+{
+	if (control->state == DB_SHUTDOWNED || control->backupEndRequired ||
+		pgq_file_exists(BACKUP_LABEL_FILE))
+		return false;
+	return control->state == DB_IN_PRODUCTION || control->state == DB_SHUTDOWNING ||
+		control->minRecoveryPoint == InvalidXLogRecPtr;
+}
+
+/*
+ * If the data files are those of a crashed primary, arrange that recovery knows from its start how
+ * much WAL they need (rule W22).  Called in the postmaster of a member before each recovery.
+ *
+ * Up to PostgreSQL 18.7 and 19.0, a checkpointer or background writer that works during crash
+ * recovery never advances minRecoveryPoint afterwards.  A second crash or a backup of the standby
+ * would become consistent too early.  So would a primary that crashed before its first checkpoint,
+ * because it still has the value of its promotion.
+ */
+void
+pgq_startup_scan_prepare_recovery(void)
+{
+	ControlFileData control;
+	bool		is_needed = pgq_controlfile_read(DataDir, &control) &&
+		is_of_crashed_primary(&control) && load_newest_history(&control);
+
+	pgq_log_watch_register(PGQ_LOG_EVENT_INTERRUPTED, is_needed ? set_min_recovery_point : NULL);
 }

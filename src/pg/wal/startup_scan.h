@@ -18,5 +18,6 @@ typedef struct PgqScanResult
 } PgqScanResult;
 
 extern const char *pgq_startup_scan(PgqScanResult *result);
+extern void pgq_startup_scan_prepare_recovery(void);
 
 #endif							/* PGQ_STARTUP_SCAN_H */
