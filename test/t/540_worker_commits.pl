@@ -129,4 +129,24 @@ unlike(
 	qr/abnormal database system shutdown/,
 	'... without a failure of the server');
 
+# No library can act on the commits of these clients, so they do not prevent a clean shutdown.
+$cluster->start($leader);
+$cluster->wait_for_followers;
+$leader = $cluster->leader;
+my @clients = map { $cluster->session($leader) } 1 .. 2;
+@senders = split /\n/, $cluster->on($leader, 'SELECT pid FROM pg_stat_replication');
+QuorumProcesses::suspend(@senders);
+$clients[0]->send('INSERT INTO t DEFAULT VALUES');
+$clients[1]->send(q{DO 'BEGIN INSERT INTO t DEFAULT VALUES; COMMIT; RAISE LOG ''the commit has returned''; END'});
+is_eventually(sub { $cluster->on($leader, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) },
+	2, 'two clients wait for the quorum');
+$offset = $cluster->log_size($leader);
+kill 'INT', $cluster->postmaster_pid($leader);
+my $end = qr/LOG:  (shutting down|received immediate|all server processes terminated|abnormal)/;
+$cluster->wait_for_log($leader, $end, $offset);
+is(($cluster->log_since($leader, $offset) =~ $end)[0], 'shutting down', '... but the shutdown checkpoint begins');
+unlike($cluster->log_since($leader, $offset), qr/LOG:  the commit has returned/, '... and no procedure continues');
+kill 'CONT', @senders;
+$leader->stop('immediate', fail_ok => 1);
+
 done_testing();

@@ -88,7 +88,7 @@ sub session
 # Send a COMMIT, a PREPARE TRANSACTION and a COMMIT PREPARED through each library, while no standby receives WAL.
 sub commit_alone
 {
-	my ($what) = @_;
+	my ($what, $only) = @_;
 	my @trials;
 
 	$cluster->wait_for_followers;
@@ -100,13 +100,14 @@ sub commit_alone
 		  "PREPARE TRANSACTION 'new $name $round'";
 		push @trials, [ session("BEGIN; PREPARE TRANSACTION '$name $round'"), "COMMIT PREPARED '$name $round'" ];
 	}
+	@trials = grep { $_->[1] =~ $only } @trials if $only;
 	$cluster->on($leader, 'SELECT quorum.pause()');
 	$offset = $cluster->log_size($leader);
 	@senders = split /\n/, $cluster->on($leader, 'SELECT pid FROM pg_stat_replication');
 	QuorumProcesses::suspend(@senders);
 	$_->[0]->send($_->[1]) for @trials;
 	@sessions = map { $_->[0] } @trials;
-	is_eventually(\&count_waiting, $commits, "$what: all commits wait for the quorum");
+	is_eventually(\&count_waiting, scalar @trials, "$what: all commits wait for the quorum");
 	return;
 }
 
@@ -118,16 +119,19 @@ is($cluster->on($leader, 'SELECT count(*) FROM decisions'), '0', '... and no dec
 kill 'CONT', @senders;
 is_eventually(\&announced, $commits, '... until the quorum has the commits');
 
-commit_alone('shutdown');
-my $postmaster = $cluster->postmaster_pid($leader);
-kill 'INT', $postmaster;
+for my $command (qr/^COMMIT$|^PREPARE/, qr/^COMMIT PREPARED/)
+{
+	commit_alone('shutdown', $command);
+	my $postmaster = $cluster->postmaster_pid($leader);
+	kill 'INT', $postmaster;
 
-# After a crash, the postmaster of PostgreSQL 19 may sleep for a minute before it kills the stopped walsenders.
-$cluster->wait_until('the shutdown', sub { announced() || !QuorumProcesses::runs($postmaster) }, 120);
-is(announced(), 0, '... no library is told in a shutdown');
-kill 'CONT', @senders;
-$leader->stop('immediate', fail_ok => 1);
-$cluster->start($leader);
+	# After a crash, the postmaster of PostgreSQL 19 may sleep for a minute before it kills the stopped walsenders.
+	$cluster->wait_until('the shutdown', sub { announced() || !QuorumProcesses::runs($postmaster) }, 120);
+	is(announced(), 0, '... no library is told in a shutdown');
+	kill 'CONT', @senders;
+	$leader->stop('immediate', fail_ok => 1);
+	$cluster->start($leader);
+}
 
 commit_alone('death of the postmaster');
 $cluster->kill_postmaster($leader);

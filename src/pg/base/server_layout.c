@@ -62,6 +62,7 @@ typedef struct CallbackItem
 
 bool		pgq_layout_statistics_match = true;
 bool		pgq_layout_buffers_match = true;
+bool		pgq_layout_has_other_utility_hook = true;
 
 static int
 running_version(void)
@@ -203,27 +204,73 @@ pgq_layout_check_at_load(void)
 }
 
 /*
+ * Return the head of PostgreSQL's private list of transaction callbacks, or NULL on failure.  We
+ * let it allocate an item in a chunk that we have just freed, and check what it has written there.
+ */
+static CallbackItem *
+find_xact_callbacks(void)
+{
+	CallbackItem *item = MemoryContextAllocExtended(TopMemoryContext, sizeof(CallbackItem),
+													MCXT_ALLOC_ZERO | MCXT_ALLOC_NO_OOM);
+	CallbackItem *head;
+
+	if (item == NULL)
+		return NULL;
+	pfree(item);
+	RegisterXactCallback(NULL, &head);
+	head = item->callback == NULL && item->arg == &head ? item->next : NULL;
+	UnregisterXactCallback(NULL, &head);
+	return head;
+}
+
+/*
  * Register a transaction callback that runs after those of all other libraries, or raise FATAL.
- * Called once, from _PG_init() in the postmaster.
- *
- * PostgreSQL can only prepend to its private list.  To find the list, we let it allocate an item in
- * a chunk that we have just freed, and check what it has written there.
+ * PostgreSQL can only prepend one.  Called once, from _PG_init(), when the list is not empty.
  */
 void
 pgq_layout_register_last_xact_callback(XactCallback callback)
 {
 	static CallbackItem last;
-	CallbackItem *item = MemoryContextAllocZero(TopMemoryContext, sizeof(CallbackItem));
+	CallbackItem *item = find_xact_callbacks();
 
-	pfree(item);
-	RegisterXactCallback(callback, &last);
-	if (item->callback != callback || item->arg != &last)
+	if (item == NULL)
 		report_mismatch("XactCallbackItem", NULL);
 	while (item->next != NULL)
 		item = item->next;
 	last.callback = callback;
 	item->next = &last;
-	UnregisterXactCallback(callback, &last);
+}
+
+/* Return true unless the function belongs to the server, to PL/pgSQL or to this library. */
+static bool
+is_of_other_library(void *function)
+{
+	Dl_info		its;
+	Dl_info		server;
+	Dl_info		ours;
+
+	return !dladdr(function, &its) || !dladdr((void *) RegisterXactCallback, &server) ||
+		!dladdr((void *) is_of_other_library, &ours) ||
+		(its.dli_fbase != server.dli_fbase && its.dli_fbase != ours.dli_fbase &&
+		 strstr(its.dli_fname, "/plpgsql.so") == NULL);
+}
+
+/*
+ * Return true if another library would learn that the current commit has returned: it has a
+ * transaction callback, or runs the procedure that commits.  PL/pgSQL does not count, because it
+ * checks for interrupts before each statement.  Never raises an error.
+ */
+bool
+pgq_layout_other_library_sees_commit(void)
+{
+	const CallbackItem *item = find_xact_callbacks();
+	bool		sees = item == NULL;
+
+	for (; item != NULL; item = item->next)
+		sees |= is_of_other_library((void *) item->callback);
+	for (const ErrorContextCallback *call = error_context_stack; call; call = call->previous)
+		sees |= is_of_other_library((void *) call->callback);
+	return sees;
 }
 
 /* Raise an ERROR unless the ShmemEntry exists and has the expected size. */

@@ -22,9 +22,13 @@
 extern bool pgq_layout_statistics_match;
 extern bool pgq_layout_buffers_match;
 
+/* Whether a utility statement of this process returns to the hook of another library. */
+extern bool pgq_layout_has_other_utility_hook;
+
 extern void pgq_layout_check_at_load(void);
 extern void pgq_layout_check_shmem(void);
 extern void pgq_layout_register_last_xact_callback(XactCallback callback);
+extern bool pgq_layout_other_library_sees_commit(void);
 extern bool pgq_layout_server_is_newer(int *server_version, int *build_version);
 extern void pgq_layout_unknown_function(void);
 

@@ -38,6 +38,7 @@
 #include "utils/wait_event.h"
 
 #include "base/libpq_backend.h"
+#include "base/server_layout.h"
 #include "commit_wait.h"
 #include "commit_gate_and_lease.h"
 #include "confirmed_wal.h"
@@ -302,10 +303,10 @@ watch_commit(void)
 	if (pgq_gate_revoke_lease_if_expired())
 	{
 		let_client_go("closed the client connection");
-		if (commit_wait.prepared && shutdown_has_waited())
-			_exit(2);
-		if (!commit_wait.prepared && pgq_held_signals_terminate())
+		if (commit_wait.prepared ? shutdown_has_waited() : pgq_held_signals_terminate())
 		{
+			if (commit_wait.prepared && pgq_layout_has_other_utility_hook)
+				_exit(2);
 			InterruptPending = true;
 			ProcDiePending = true;
 		}
@@ -361,7 +362,12 @@ pgq_commit_wait_for(XLogRecPtr lsn)
 			if (!PostmasterIsAlive())
 				_exit(2);
 			if (shutdown_has_waited())
+			{
+				/* If no code can act on the commit, stop cleanly, which archives the last WAL. */
+				if (unknown != NULL && !pgq_layout_other_library_sees_commit())
+					break;
 				pgq_request_restart(PGQ_RESTART_IMMEDIATE, "no quorum has confirmed a commit");
+			}
 		}
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_POSTMASTER_DEATH, nap_ms,
 						 WAIT_EVENT_SYNC_REP);

@@ -25,7 +25,7 @@ extern void pgq_commit_wait_begin(const char *prepared, bool shield) pg_attribut
  *
  * Never raises an error.  If the lease expires, the term changes or the backend is terminated, the
  * outcome is unknown, and the client's connection is closed without a response.  The wait itself
- * continues: without the quorum, the process ends here when the server restarts or stops.
+ * continues until the server restarts.  In a shutdown, it returns if no other library would notice.
  */
 extern void pgq_commit_wait_for(XLogRecPtr lsn);
 
