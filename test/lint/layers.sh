@@ -15,7 +15,7 @@ library='core problems http net shared
 	pg/base pg/credentials pg/state pg/preflight pg/wal pg/walarchive pg/health pg/datadir pg/redo pg/boot pg/rejoin
 	pg/slotsync pg/walsender pg/stream pg/retention pg/maintenance pg/auth pg/commit pg/worker
 	pg/sql pg/check pg/broadcast
-	features/upgrade features/settings features/rolling_restart features/consistency features/delayed_standby
+	features/settings features/rolling_restart features/consistency features/delayed_standby
 	features/app_lease features/sites features/drill features/monitor
 	features/prewarm features/proxy
 	pg'

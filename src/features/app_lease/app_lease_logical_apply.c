@@ -13,9 +13,6 @@
  *
  * Values in quorum.config are copied for those applications, and follow the other cluster until
  * they are set locally.
- *
- * The subscription of a major upgrade replicates the cluster itself, so its rows are applied
- * unchanged.
  */
 #include "postgres.h"
 
@@ -23,12 +20,9 @@
 #include "commands/trigger.h"
 #include "executor/spi.h"
 #include "replication/logicalworker.h"
-#include "replication/worker_internal.h"
 #include "utils/fmgrprotos.h"
 #include "utils/rel.h"
 
-#define UPGRADE_SUBSCRIPTION	"quorum_upgrade"	/* subscription created by "pg_quorum
-													 * upgrade" */
 #define REMOTE_ORIGIN_SUFFIX	" in another cluster"	/* appended to changed_by to mark a
 														 * replicated value */
 
@@ -65,14 +59,12 @@ static const char merge_value_sql[] =
 
 /*
  * Return true if the trigger was fired for a row that a subscription replicates from another
- * cluster.  Returns false for the subscription that "pg_quorum upgrade" creates, and for the nested
- * trigger calls caused by our own merge statements.
+ * cluster.  Returns false for the nested trigger calls caused by our own merge statements.
  */
 static bool
 is_applying_foreign_row(void)
 {
 	return IsLogicalWorker() &&
-		(MySubscription == NULL || strcmp(MySubscription->name, UPGRADE_SUBSCRIPTION) != 0) &&
 		DatumGetInt32(DirectFunctionCall1(pg_trigger_depth, (Datum) 0)) == 1;
 }
 

@@ -15,8 +15,6 @@
 
 #include "auth/auth.h"
 #include "base/caller_check.h"
-#include "commit/standby_cluster_readonly.h"
-#include "features/upgrade/ddl.h"
 #include "settings.h"
 #include "sql/sql.h"
 
@@ -78,15 +76,13 @@ pgq_hba_add(PG_FUNCTION_ARGS)
 									  " WHERE rule OPERATOR(pg_catalog.=) $1", rule);
 	}
 	pgq_hba_remember_added_rule(rule);
-	pgq_ddl_capture_rule_change(psprintf("quorum.hba_add(%s)", quote_literal_cstr(rule)));
 	PG_RETURN_VOID();
 }
 
-/* Raise an error.  A standby cluster only warns: it may have received the rule's removal. */
 static void
 report_unknown_rule(const char *rule)
 {
-	ereport(pgq_is_standby_cluster() ? WARNING : ERROR,
+	ereport(ERROR,
 			(errcode(ERRCODE_UNDEFINED_OBJECT),
 			 errmsg("there is no cluster-wide access rule \"%s\"", rule),
 			 errhint("The view quorum.hba lists the rules.")));
@@ -103,7 +99,6 @@ pgq_hba_remove(PG_FUNCTION_ARGS)
 
 	if (modify_hba_rules_table("DELETE FROM quorum.hba_rules WHERE rule OPERATOR(pg_catalog.=) $1", rule) == 0)
 		report_unknown_rule(rule);
-	pgq_ddl_capture_rule_change(psprintf("quorum.hba_remove(%s)", quote_literal_cstr(rule)));
 	PG_RETURN_VOID();
 }
 
@@ -140,8 +135,6 @@ pgq_hba_move(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("an access rule cannot be placed before itself")));
 	move_rule_to_end(rule);
-	pgq_ddl_capture_rule_change(psprintf("quorum.hba_move(%s, %s)", quote_literal_cstr(rule),
-										 before != NULL ? quote_literal_cstr(before) : "NULL"));
 	if (before == NULL)
 		PG_RETURN_VOID();
 	(void) SPI_connect();

@@ -25,7 +25,6 @@
 #include "auth/auth.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
-#include "commit/subscription_stream.h"
 #include "credentials/passfile.h"
 #include "settings.h"
 #include "sql/sql.h"
@@ -345,32 +344,6 @@ execute_rotation_step(int step, char *value, const QuorumView *view)
 }
 
 /*
- * Raise an error if this cluster replicates from the other one of a major upgrade.  Its password
- * there is derived from the secret, and only a superuser of that cluster could change it.
- *
- * COMPAT 1.9: a subscription that it has created may contain a password of its own.
- */
-static void
-require_no_upgrade_subscription(void)
-{
-	static const char sql[] =
-		"SELECT FROM pg_catalog.pg_subscription JOIN pg_catalog.pg_roles o ON o.oid OPERATOR(pg_catalog.=) subowner"
-		" WHERE subname OPERATOR(pg_catalog.=) '" PGQ_UPGRADE_ROLE "' AND subenabled AND o.rolsuper"
-		" AND subconninfo OPERATOR(pg_catalog.!~) ' password='";
-
-	if (SPI_execute(sql, true, 1) != SPI_OK_SELECT)
-		elog(ERROR, "could not read pg_subscription");
-	if (SPI_processed > 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("cannot rotate the secret in the read-only cluster of a major upgrade"),
-				 errdetail("The old secret would still give access to the other cluster, and "
-						   "replication could not reconnect."),
-				 errhint("Switch the clients to this cluster first, or end the upgrade with "
-						 "--finish or --remove.")));
-}
-
-/*
  * Connect to SPI and lock quorum.rotation against other rotations.  Raises an error unless a
  * superuser calls this on the leader of a cluster that may rotate.
  */
@@ -383,7 +356,6 @@ lock_rotation_table(QuorumView *view)
 				 errmsg("must be superuser to rotate the cluster secret")));
 	pgq_require_leader(view);
 	(void) SPI_connect();
-	require_no_upgrade_subscription();
 	if (SPI_execute("LOCK TABLE quorum.rotation IN SHARE ROW EXCLUSIVE MODE", false, 0) !=
 		SPI_OK_UTILITY)
 		elog(ERROR, "could not lock quorum.rotation");

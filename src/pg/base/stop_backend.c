@@ -44,8 +44,6 @@ static const struct
 	"Raise max_wal_senders on every member."},
 	[PGQ_STOP_PAGES_AHEAD] = {ERRCODE_ADMIN_SHUTDOWN, "this member has lost WAL, and could become the leader",
 	"Connect again."},
-	[PGQ_STOP_STANDBY_CLUSTER] = {ERRCODE_ADMIN_SHUTDOWN, "another cluster now accepts the writes",
-	"Connect again, and repeat the transaction."}
 };
 
 static StopEntry *entries = NULL;	/* indexed like ProcGlobal->allProcs */

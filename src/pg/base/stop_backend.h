@@ -15,8 +15,7 @@ typedef enum PgqStopReason
 	PGQ_STOP_LOCK_TABLE_FULL,
 	PGQ_STOP_SLOT_INVALIDATED,
 	PGQ_STOP_WALSENDER_RESERVED,
-	PGQ_STOP_PAGES_AHEAD,
-	PGQ_STOP_STANDBY_CLUSTER
+	PGQ_STOP_PAGES_AHEAD
 } PgqStopReason;
 
 extern const PgqBlock pgq_stop_backend_block;

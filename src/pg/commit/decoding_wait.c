@@ -16,10 +16,8 @@
 
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
-#include "fmgr.h"
 #include "miscadmin.h"
 #include "replication/decode.h"
-#include "replication/output_plugin.h"
 #include "replication/walsender.h"
 
 #include "base/shmem.h"
@@ -32,8 +30,6 @@
 #define WAIT_TIMEOUT_US		(60 * UINT64CONST(1000000))
 
 typedef void (*DecodeFunction) (LogicalDecodingContext *ctx, XLogRecordBuffer *buf);
-
-extern PGDLLEXPORT void _PG_output_plugin_init(OutputPluginCallbacks *callbacks);
 
 static DecodeFunction original_decode[RM_MAX_ID + 1];
 
@@ -124,17 +120,4 @@ pgq_decoding_wait_install(void)
 		original_decode[i] = RmgrTable[i].rm_decode;
 		RmgrTable[i].rm_decode = decode_after_quorum_flush;
 	}
-}
-
-/*
- * Entry point of the output plugin "pg_quorum", which is an alias for pgoutput.  A major upgrade
- * that was started with an earlier release has slots that use this name.
- */
-void
-_PG_output_plugin_init(OutputPluginCallbacks *callbacks)
-{
-	LogicalOutputPluginInit init = (LogicalOutputPluginInit)
-		load_external_function("pgoutput", "_PG_output_plugin_init", true, NULL);
-
-	init(callbacks);
 }

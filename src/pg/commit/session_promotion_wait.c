@@ -129,8 +129,8 @@ pgq_session_wait_arm_for_startup_xact(void)
 
 /*
  * Transaction callback.  At pre-commit of the session's startup transaction, wait if this member is
- * becoming the leader, or if a cutover between two clusters is in progress.  At any
- * pre-commit, terminate a process that must not run on a leader that has lost WAL.
+ * becoming the leader.  At any pre-commit, terminate a process that must not run on a leader that
+ * has lost WAL.
  */
 void
 pgq_session_wait_for_promotion_or_cutover(XactEvent event)
@@ -149,7 +149,7 @@ pgq_session_wait_for_promotion_or_cutover(XactEvent event)
 			 strncmp(application_name, PGQ_PROGRAM_NAME, strlen(PGQ_PROGRAM_NAME)) != 0)
 		wait_for_gate(DELAY_SUPERUSERS);
 	pgq_pages_ahead_check_process();
-	pgq_standby_cluster_wait_and_set_read_only(pgq_session_is_admin_or_monitor);
+	pgq_standby_cluster_set_read_only();
 	pgq_health_record_session_start();
 }
 

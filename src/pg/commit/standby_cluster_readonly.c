@@ -1,19 +1,13 @@
 /*
  * standby_cluster_readonly.c
- *	  Reject client writes in a standby cluster, which follows another cluster by logical
- *	  replication.
+ *	  Reject writes and applications in a cluster that a major upgrade has replaced.
  *
- * During a major upgrade two clusters replicate to each other, and only one may accept client
- * writes.  The member set records which one (see src/core/quorum_cutover.c).  The leader of the
- * standby cluster serves reads but rejects client commits.  New sessions there are read-only, so
- * that libpq and other drivers move on to a writable server (target_session_attrs).  Implements
- * rules Z1 and Z4.
+ * The member set records that the cluster is demoted to a "standby cluster" (see
+ * src/core/quorum_cutover.c).  Its leader rejects commits (rule Z1).  New sessions there are
+ * read-only, so that libpq and other drivers move on to a writable server (target_session_attrs).
  *
- * A standby cluster receives all new rows, but applies revocations only at its promotion.
- * Only roles that may read all data in any case can therefore read tables there (rule Z8).
- *
- * During a cutover, new sessions wait in both clusters until one of them accepts writes.  Otherwise
- * clients would find no writable server at all.
+ * Its rows and privileges become outdated, so only roles that may read all data in any case can
+ * read tables there (rule Z8).
  *
  * The quorum worker publishes the state in atomic variables, and backends read it without locks.
  */
@@ -28,7 +22,6 @@
 #include "miscadmin.h"
 #include "postmaster/bgworker.h"
 #include "replication/logicalworker.h"
-#include "storage/condition_variable.h"
 #include "storage/proc.h"
 #include "storage/procarray.h"
 #include "utils/acl.h"
@@ -39,29 +32,13 @@
 #include "base/caller_check.h"
 #include "base/compat.h"
 #include "base/shmem.h"
-#include "base/stop_backend.h"
 #include "commit_gate_and_lease.h"
 #include "standby_cluster_readonly.h"
-
-/*
- * How long new sessions wait for a cutover.  If it takes longer, something is wrong and clients
- * should find out.
- */
-#define CUTOVER_TIMEOUT_US	UINT64CONST(5000000)
-#define CUTOVER_POLL_MS		100
-
-#define DRAIN_POLL_MS	2
-
-/* Time allowed for a commit in progress to complete and be reported to its client. */
-#define COMMIT_GRACE_US	UINT64CONST(200000)
 
 typedef struct StandbyCluster
 {
 	pg_atomic_uint32 clients_commit;	/* clients may commit in this cluster, on its serving
 										 * leader */
-	pg_atomic_uint64 wait_until;	/* new sessions wait until then (CLOCK_MONOTONIC); 0 = no
-									 * wait */
-	ConditionVariable wait_ended;	/* broadcast when wait_until is cleared */
 	pg_atomic_uint32 read_only_pids[FLEXIBLE_ARRAY_MEMBER];	/* by proc number: PID of a session that
 															 * we made read-only */
 } StandbyCluster;
@@ -71,7 +48,6 @@ static bool writes_allowed = false;
 static bool read_only_sessions_remain = true;	/* quorum worker only: read_only_pids may have
 												 * entries */
 
-static void init_shared_state(void);
 static bool process_may_write_in_standby(void) pg_attribute_hot;
 static bool terminate_read_only_sessions(void);
 
@@ -83,38 +59,29 @@ void
 pgq_standby_cluster_init(void)
 {
 	static const PgqBlock block = {"pg_quorum standby cluster", (void *) &shared,
-	offsetof(StandbyCluster, read_only_pids), sizeof(pg_atomic_uint32), init_shared_state};
+	offsetof(StandbyCluster, read_only_pids), sizeof(pg_atomic_uint32), NULL};
 
 	pgq_shmem_register_block(&block);
 	DefineCustomBoolVariable("quorum.write_in_standby",
 							 "Lets this session write in a standby cluster.",
-							 "For changes that the other cluster does not send, such as subscriptions. They are lost when the cluster is copied again.",
+							 "A major upgrade makes the old cluster a standby cluster.",
 							 &writes_allowed, false, PGC_SUSET, GUC_NOT_IN_SAMPLE,
 							 NULL, NULL, NULL);
 }
 
-static void
-init_shared_state(void)
-{
-	ConditionVariableInit(&shared->wait_ended);
-}
-
 /*
- * Return true if this process may commit in a standby cluster: a logical replication worker,
- * autovacuum, a pg_quorum background worker, or a session with quorum.write_in_standby.
+ * Return true if this process may commit in a standby cluster: autovacuum, a pg_quorum background
+ * worker, or a session with quorum.write_in_standby.
  */
 static bool
 process_may_write_in_standby(void)
 {
-	return writes_allowed || IsLogicalWorker() || MyBackendType == B_AUTOVAC_WORKER ||
+	return writes_allowed || MyBackendType == B_AUTOVAC_WORKER ||
 		(MyBackendType == B_BG_WORKER && MyBgworkerEntry != NULL &&
 		 strcmp(MyBgworkerEntry->bgw_library_name, "pg_quorum") == 0);
 }
 
-/*
- * Return true if this session has set quorum.write_in_standby, which allows it to write in a
- * standby cluster.
- */
+/* Return true if this session has set quorum.write_in_standby. */
 bool
 pgq_standby_cluster_has_write_override(void)
 {
@@ -145,12 +112,13 @@ pgq_standby_cluster_forbids_commit(void)
 
 /*
  * Reject a commit in a standby cluster.  A client backend is terminated with SQLSTATE 57P01, so
- * that its driver or pool reconnects and finds the other cluster.  Other processes get an ERROR.
+ * that its driver or pool reconnects and finds the other cluster.  So is an apply worker, because
+ * the abort after an ERROR can advance its replication origin.  Other processes get an ERROR.
  */
 void
 pgq_standby_cluster_reject_commit(void)
 {
-	int			level = MyBackendType == B_BACKEND ? FATAL : ERROR;
+	int			level = MyBackendType == B_BACKEND || IsLogicalWorker() ? FATAL : ERROR;
 
 	ereport(level,
 			(errcode(level == FATAL ? ERRCODE_ADMIN_SHUTDOWN : ERRCODE_READ_ONLY_SQL_TRANSACTION),
@@ -158,12 +126,11 @@ pgq_standby_cluster_reject_commit(void)
 			 errmsg("terminating connection because this cluster is a read-only standby cluster: "
 					"commit refused") :
 			 errmsg("commit refused because this cluster is a read-only standby cluster"),
-			 errdetail("A standby cluster is read-only. Clients must write to the cluster from "
-					   "which it replicates."),
-			 errhint("Reconnect with a connection string that names the servers of both clusters and target_session_attrs=read-write; the transaction was rolled back.")));
+			 errdetail("A major upgrade has made this cluster read-only."),
+			 errhint("Reconnect to the upgraded cluster; the transaction was rolled back.")));
 }
 
-/* ---- cutover ---- */
+/* ---- demotion and promotion ---- */
 
 /*
  * Forbid client commits immediately.  The quorum worker calls this before it persists or sends
@@ -176,12 +143,9 @@ pgq_standby_cluster_disable_commits(void)
 }
 
 /*
- * Publish for backends whether this is a standby cluster, one that follows another cluster during a
- * major upgrade.  Called by the quorum worker.
+ * Publish for backends whether this is a standby cluster.  Called by the quorum worker.
  *
- * When the cluster becomes a standby cluster, new sessions on its leader start waiting for the
- * cutover.  When client commits are allowed again, the sessions that were made read-only are
- * terminated.
+ * When client commits are allowed again, the sessions that were made read-only are terminated.
  */
 void
 pgq_standby_cluster_publish_status(const QuorumView *view)
@@ -189,10 +153,6 @@ pgq_standby_cluster_publish_status(const QuorumView *view)
 	bool		was_standby = pg_atomic_exchange_u32(&pgq_shared->standby_cluster,
 										 view->standby_cluster) != 0;
 
-	if (!was_standby && view->standby_cluster && view->role == QUORUM_ROLE_LEADER)
-		pg_atomic_write_u64(&shared->wait_until, pgq_now_mono() + CUTOVER_TIMEOUT_US);
-	else if (was_standby && !view->standby_cluster)
-		pgq_standby_cluster_resume_new_sessions();
 	pg_atomic_write_u32(&shared->clients_commit, view->clients_commit);
 
 	/*
@@ -233,97 +193,15 @@ terminate_read_only_sessions(void)
 	return remaining;
 }
 
-/*
- * Make new sessions wait for up to CUTOVER_TIMEOUT_US, because this standby cluster is about to
- * start accepting client writes.
- */
-void
-pgq_standby_cluster_pause_new_sessions(void)
-{
-	pg_atomic_write_u64(&shared->wait_until, pgq_now_mono() + CUTOVER_TIMEOUT_US);
-}
-
-/*
- * Release the sessions that wait for a cutover.  Call once the cutover has completed or has been
- * abandoned.
- */
-void
-pgq_standby_cluster_resume_new_sessions(void)
-{
-	pg_atomic_write_u64(&shared->wait_until, 0);
-	ConditionVariableBroadcast(&shared->wait_ended);
-}
-
-/*
- * Terminate sessions that are idle between transactions, or idle in a transaction with an XID,
- * which can only fail.  A running transaction with an XID may be committing, and is terminated only
- * if include_active is true.  Returns the number of sessions that have an XID.
- */
-static int
-terminate_writers(bool include_active)
-{
-	int			writers = 0;
-
-	for (int i = 0; i < MaxBackends; i++)
-	{
-		PGPROC	   *proc = &ProcGlobal->allProcs[i];
-		const volatile PGPROC *vproc = proc;
-		pid_t		pid = vproc->pid;
-		bool		writes = TransactionIdIsValid(vproc->xid);
-		bool		idle = vproc->wait_event_info == WAIT_EVENT_CLIENT_READ;
-		bool		between_xacts = pgq_proc_lxid(vproc) == InvalidLocalTransactionId;
-
-		if (pid == 0 || pid == MyProcPid || !OidIsValid(proc->databaseId) ||
-			!pgq_proc_is_client_backend(proc) || BackendPidGetProc(pid) != proc)
-			continue;
-		if (writes)
-			writers++;
-		if ((writes && include_active) || (idle && (writes || between_xacts)))
-			(void) pgq_stop_backend(pid, SIGTERM, PGQ_STOP_STANDBY_CLUSTER);
-	}
-	return writers;
-}
-
-/*
- * Terminate sessions and wait until no client transaction can commit any more.  Returns false on
- * timeout.  Called in a backend, after the cluster has become a standby cluster.
- *
- * It is enough to wait until no session has an XID.  New commits are rejected by now, and a
- * transaction that passed the commit check earlier keeps its XID until its commit is complete.
- */
-bool
-pgq_standby_cluster_drain_writers(int64 timeout_us)
-{
-	uint64		start_time = pgq_now_mono();
-	uint64		grace_us = COMMIT_GRACE_US + pgq_round_trips_us(2);
-
-	while (terminate_writers(pgq_now_mono() - start_time > grace_us) > 0)
-	{
-		if (pgq_now_mono() - start_time > (uint64) timeout_us)
-			return false;
-		pgq_latch_sleep(DRAIN_POLL_MS);
-	}
-	return true;
-}
-
 /* ---- new sessions ---- */
 
 #define STALE_ACCESS_DETAIL \
-	"Clients use the other cluster of a major upgrade. This one may have outdated privileges and " \
+	"A major upgrade has replaced this cluster. It may have outdated rows, privileges and " \
 	"access rules, so only superusers and roles with REPLICATION can read its tables."
-
-static void
-wait_for_cutover(void)
-{
-	ConditionVariablePrepareToSleep(&shared->wait_ended);
-	while (pg_atomic_read_u64(&shared->wait_until) > pgq_now_mono())
-		(void) ConditionVariableTimedSleep(&shared->wait_ended, CUTOVER_POLL_MS, PG_WAIT_EXTENSION);
-	ConditionVariableCancelSleep();
-}
 
 /*
  * Reject a login to a standby cluster, unless the role is a superuser, has REPLICATION, or has the
- * privileges of pg_monitor.  If a cutover is in progress, first wait for its outcome.
+ * privileges of pg_monitor.
  *
  * Called from ClientAuthentication_hook after successful authentication.  At any later point, libpq
  * would not try its next host.
@@ -336,16 +214,13 @@ pgq_standby_cluster_check_login(const char *user)
 	if (likely(!pgq_is_standby_cluster()))
 		return;
 	role = get_role_oid(user, true);
-	if (OidIsValid(role) &&
-		(pgq_role_may_replicate(role) || has_privs_of_role(role, ROLE_PG_MONITOR)))
-		return;
-	wait_for_cutover();
-	if (pgq_is_standby_cluster())
+	if (!OidIsValid(role) ||
+		!(pgq_role_may_replicate(role) || has_privs_of_role(role, ROLE_PG_MONITOR)))
 		ereport(FATAL,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 				 errmsg("this server belongs to a standby cluster, which accepts no applications"),
 				 errdetail(STALE_ACCESS_DETAIL),
-				 errhint("List the servers of both clusters in the connection string.")));
+				 errhint("Connect to the upgraded cluster.")));
 }
 
 static bool
@@ -359,7 +234,7 @@ is_user_table(const RangeTblEntry *entry)
 /*
  * Terminate a session in a standby cluster that uses a user's table, unless its login role is a
  * superuser or has REPLICATION.  This concerns monitoring roles, and sessions that began before the
- * cutover.  Called from ExecutorCheckPerms_hook.
+ * demotion.  Called from ExecutorCheckPerms_hook.
  */
 void
 pgq_standby_cluster_check_query(List *range_table)
@@ -376,32 +251,29 @@ pgq_standby_cluster_check_query(List *range_table)
 					(errcode(ERRCODE_ADMIN_SHUTDOWN),
 					 errmsg("terminating connection because this server belongs to a standby cluster"),
 					 errdetail(STALE_ACCESS_DETAIL),
-					 errhint("Reconnect with a connection string that names the servers of both clusters.")));
+					 errhint("Connect to the upgraded cluster.")));
 	}
 }
 
 /*
- * Make a new session on the leader of a standby cluster read-only by default.  If a cutover is in
- * progress, first wait for its outcome, unless is_exempt_from_wait() returns true.
+ * Make a new session on the leader of a standby cluster read-only by default.
  *
  * Called at the end of the session's startup transaction, before the settings are reported to the
  * client.
  */
 void
-pgq_standby_cluster_wait_and_set_read_only(bool (*is_exempt_from_wait) (void))
+pgq_standby_cluster_set_read_only(void)
 {
 	pg_atomic_uint32 *my_pid_entry;
 
 	if (!pgq_is_standby_cluster() || RecoveryInProgress() || writes_allowed)
 		return;
 	my_pid_entry = &shared->read_only_pids[MyProc - ProcGlobal->allProcs];
-	if (pg_atomic_read_u64(&shared->wait_until) > pgq_now_mono() && !is_exempt_from_wait())
-		wait_for_cutover();
 
 	/*
 	 * Register our PID first, then recheck that this is a standby cluster.  In the other order the
 	 * quorum worker could miss this read-only session: once it finds no registered PIDs after a
-	 * cutover, it does not scan again.
+	 * promotion, it does not scan again.
 	 */
 	(void) pg_atomic_exchange_u32(my_pid_entry, (uint32) MyProcPid);
 	if (pgq_is_standby_cluster())

@@ -1,7 +1,6 @@
 /*
  * standby_cluster_readonly.h
- *	  Reject client writes in a standby cluster, which follows another cluster by logical
- *	  replication.
+ *	  Reject writes and applications in a cluster that a major upgrade has replaced.
  */
 #ifndef PGQ_STANDBY_CLUSTER_READONLY_H
 #define PGQ_STANDBY_CLUSTER_READONLY_H
@@ -22,17 +21,10 @@ extern bool pgq_standby_cluster_has_write_override(void);
 
 extern bool pgq_is_standby_cluster(void) pg_attribute_hot;
 
-extern bool pgq_standby_cluster_drain_writers(int64 timeout_us);
-
-extern void pgq_standby_cluster_pause_new_sessions(void);
-
-extern void pgq_standby_cluster_resume_new_sessions(void);
-
 extern void pgq_standby_cluster_check_login(const char *user) pg_attribute_hot;
 extern void pgq_standby_cluster_check_query(List *range_table) pg_attribute_hot;
 
-extern void pgq_standby_cluster_wait_and_set_read_only(bool (*is_exempt_from_wait) (void))
-			pg_attribute_hot;
+extern void pgq_standby_cluster_set_read_only(void) pg_attribute_hot;
 
 extern void pgq_standby_cluster_disable_commits(void);
 extern void pgq_standby_cluster_publish_status(const QuorumView *view);

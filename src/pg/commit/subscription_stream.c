@@ -12,8 +12,6 @@
  * for the quorum sleeps inside PostgreSQL, so a timer sends the replies for it.  The same timer
  * wakes an idle worker while a report is held back.  It is off otherwise, because a worker that is
  * woken every second never checks wal_receiver_timeout.
- *
- * The wrapper also supplies the password of a major upgrade's subscriptions.
  */
 #include "postgres.h"
 
@@ -36,12 +34,10 @@
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
-#include "base/conninfo.h"
 #include "base/guc.h"
 #include "base/server_layout.h"
 #include "confirmed_wal.h"
 #include "fence.h"
-#include "net/secret_file.h"
 #include "site_lag_throttle.h"
 #include "subscription_commit.h"
 #include "subscription_stream.h"
@@ -343,55 +339,12 @@ start_streaming(WalReceiverConn *conn, const WalRcvStreamOptions *options)
 	return started;
 }
 
-/*
- * Return the palloc'd password with which this cluster logs in to the other cluster of a major
- * upgrade.  It is derived from the cluster secret, so every member knows it, and no catalog or base
- * backup contains it.  Raises an error on failure.
- */
-char *
-pgq_subscription_upgrade_password(void)
-{
-	PgqSecrets	secrets;
-	PgqReport	report;
-	uint8		key[PGQ_KEY_SIZE];
-	char	   *password = palloc0(2 * sizeof(key) + 1);
-	bool		derived;
-
-	if (!pgq_secrets_load(pgq_secret_file, &secrets, &report))
-		ereport(ERROR, (errcode(ERRCODE_CONFIG_FILE_ERROR), errmsg("%s", report.message)));
-	derived = pgq_hkdf(key, sizeof(key), secrets.item[0].bytes, secrets.item[0].size,
-					   "pg_quorum 2 upgrade");
-	explicit_bzero(&secrets, sizeof(secrets));
-	if (!derived)
-		elog(ERROR, "could not derive a password from the cluster secret");
-	(void) hex_encode((const char *) key, sizeof(key), password);
-	return password;
-}
-
-/*
- * Connect, and add the password if a subscription logs in as the upgrade's role without one.  Other
- * roles than superusers cannot obtain the password that way: PostgreSQL rejects their connection
- * strings without a password.
- */
-static WalReceiverConn *
-connect_to_publisher(PGQ_WALRCV_CONNECT_PARAMS)
-{
-	char		value[PGQ_CONNINFO_VALUE_SIZE];
-
-	if (logical && pgq_conninfo_get_value(conninfo, "user", value, sizeof(value)) &&
-		strcmp(value, PGQ_UPGRADE_ROLE) == 0 &&
-		!pgq_conninfo_get_value(conninfo, "password", value, sizeof(value)))
-		conninfo = psprintf("%s password=%s", conninfo, pgq_subscription_upgrade_password());
-	return (real_functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(conninfo));
-}
-
 /* Wrap libpqwalreceiver.  Called from _PG_init() in the postmaster, after pgq_stream_init(). */
 void
 pgq_subscription_stream_init(void)
 {
 	real_functions = WalReceiverFunctions;
 	wrapped.copy = *real_functions;
-	wrapped.copy.walrcv_connect = connect_to_publisher;
 	wrapped.copy.walrcv_startstreaming = start_streaming;
 	WalReceiverFunctions = &wrapped.copy;
 }
