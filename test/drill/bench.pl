@@ -31,7 +31,9 @@
 #
 # With --nextval a transaction is one call of nextval().
 #
-# usage: bench.pl --bindir DIR --lease-check FILE [--disks "MS …" --shim FILE] [--early on|off|auto] [--clients "N …"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS] [--without SETTING=VALUE] [--subscriber] [--standby] [--baseline DIR] [--nextval]
+# With --visible, further turns measure how long after its INSERT a row is visible on a standby.
+#
+# usage: bench.pl --bindir DIR --lease-check FILE [--disks "MS …" --shim FILE] [--early on|off|auto] [--clients "N …"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS] [--without SETTING=VALUE] [--subscriber] [--standby] [--baseline DIR] [--nextval] [--visible]
 use strict;
 use warnings;
 use FindBin ();
@@ -45,7 +47,7 @@ use POSIX ();
 use Time::HiRes qw(time sleep);
 
 my %option = (pairs => 100, seconds => 1, settle => 15, clients => '1 8 16', nodes => 3, disks => '', early => 'auto', without => '', encrypt => 1);
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'lease-check=s', 'pairs=i', 'seconds=i', 'idle=i', 'settle=i', 'clients=s', 'nodes=i', 'disks=s', 'shim=s', 'early=s', 'without=s', 'encrypt=i', 'subscriber', 'standby', 'baseline=s', 'nextval')
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'lease-check=s', 'pairs=i', 'seconds=i', 'idle=i', 'settle=i', 'clients=s', 'nodes=i', 'disks=s', 'shim=s', 'early=s', 'without=s', 'encrypt=i', 'subscriber', 'standby', 'baseline=s', 'nextval', 'visible')
   or die "usage: bench.pl --bindir DIR --lease-check FILE [--clients \"N …\"] [--pairs N] [--seconds N] [--idle SECONDS] [--settle SECONDS] [--encrypt 0|1]\n";
 $QuorumNodes::encrypt = $option{encrypt};
 my @clients = grep { $_ > 0 } split /[ ,]+/, $option{clients};
@@ -349,6 +351,44 @@ sub pairs
 	return @pairs;
 }
 
+# Return the median time in milliseconds until a standby shows a row, at 200 commits per second.
+sub visibility_turn
+{
+	my ($cluster) = @_;
+	my ($standby) = grep { $_ != $cluster->{leader} } $cluster->nodes;
+	return 0 + QuorumNodes::run_or_die('sh', '-c', <<'EOS', $cluster->bin('pgbench'), $cluster->bin('psql'), $workspace, $cluster->{leader}{port}, $standby->{port}, $option{seconds});
+echo 'INSERT INTO marks VALUES (clock_timestamp())' | "$0" -n -f - -R 200 -T "$5" -h "$2" -p "$3" -U postgres postgres >/dev/null &
+"$1" -XAt -h "$2" -p "$4" -U postgres -c "SELECT visible_after($5)" postgres && wait $!
+EOS
+}
+
+sub visibility
+{
+	my ($disk, @clusters) = @_;
+	for my $cluster (@clusters)
+	{
+		$cluster->query($cluster->{leader}, <<'EOQ');
+SET client_min_messages = warning;
+CREATE TABLE IF NOT EXISTS marks (at timestamptz PRIMARY KEY);
+CREATE OR REPLACE FUNCTION visible_after(seconds int) RETURNS float8 LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE seen timestamptz := now(); newest timestamptz; delays float8[];
+BEGIN
+	WHILE clock_timestamp() < now() + make_interval(secs => seconds) LOOP
+		SELECT min(at) INTO newest FROM marks WHERE at > seen;
+		CONTINUE WHEN newest IS NULL;
+		delays := delays || 1000 * date_part('epoch', clock_timestamp() - newest);
+		seen := newest;
+	END LOOP;
+	RETURN (SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY delay) FROM unnest(delays) delay);
+END $$
+EOQ
+		wait_for_standbys($cluster);
+	}
+	my @pairs = map { [ map { visibility_turn($_) } @clusters ] } 1 .. $option{pairs};
+	return sprintf "bench: %svisible_after_ms=%.3f/%.3f visibility_delay=%.3f(%.3f-%.3f)\n", length $disk ? "disk_ms=$disk " : '',
+	  median(map { $_->[0] } @pairs), median(map { $_->[1] } @pairs), with_interval(map { $_->[1] / $_->[0] } @pairs);
+}
+
 sub report
 {
 	my ($disk, $clients, @pairs) = @_;
@@ -397,16 +437,19 @@ my $look = lease_check($quorum);
 prepare($_) for @clusters;
 my @before = (machine_seconds(), own_seconds(@clusters));
 my @turns;    # [disk, clients, pairs]
+my @visibility;
 for my $disk (@disks ? @disks : '')
 {
 	set_disks($disk, @clusters) if length $disk;
 	push @turns, map { [ $disk, $_, pairs($plain, $quorum, $_) ] } @clients;
+	push @visibility, visibility($disk, $plain, $quorum) if $option{visible};
 }
 my @after = (machine_seconds(), own_seconds(@clusters));
 my ($used, $stolen, $all, $own) = map { $after[$_] - $before[$_] } 0 .. $#after;
 
 print "\n";
 report(@$_) for @turns;
+print @visibility;
 print_table(@turns) if @disks;
 printf "\nbench: %slease_check_ns=%.0f stolen=%.1f%% others=%.1f%%\n", defined $idle ? sprintf('idle_cpu_s_per_min_and_node=%.3f ', $idle) : '', $look,
   100 * $stolen / $all, 100 * ($used - $own) / $all;
