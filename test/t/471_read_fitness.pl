@@ -129,6 +129,52 @@ like(
 	qr/options\W+-cquorum\.connect_to(=|%3D)standby/,
 	"... and $_") for qw(jdbc sqlalchemy node postgresjs asyncpg);
 
+# ---- a read replica ----
+
+my ($replica, $voter) = ($unfit, $other);
+$cluster->on_leader(q{CREATE ROLE report LOGIN; CREATE TABLE orders (id int); GRANT ALL ON orders TO report});
+$cluster->on_leader("SELECT quorum.set_member_kind('$replica->{quorum_name}', 'learner')");
+$cluster->wait_for_replay($_) for @standbys;
+
+sub place_with_option
+{
+	my ($node, $route) = @_;
+	my ($code, $name, $error) = $node->psql('postgres', 'SHOW quorum.node_name',
+		connstr => $node->connstr('postgres') . " user=report options=-cquorum.connect_to=$route");
+	return $code ? $error : $name;
+}
+
+like_eventually(
+	sub { place_with_option($replica, 'leader') },
+	qr/cannot forward the session to the leader/,
+	'a connection option alone does not lead from a read replica to the leader');
+is(place_with_option($voter, 'leader'), $leader->{quorum_name}, '... but from a voter');
+is(place($replica, 'app'),              $leader->{quorum_name}, '... and a setting of the role does');
+configure($_, 'ALTER SYSTEM SET quorum.serve_reads = off') for @standbys;
+like_eventually(
+	sub { place_with_option($replica, 'standby') },
+	qr/no standby is available/,
+	'... nor does the lack of a standby');
+$cluster->on_leader('ALTER ROLE report SET quorum.allow_proxy = on');
+$cluster->wait_for_replay($replica);
+is(place_with_option($replica, $_), $leader->{quorum_name}, "an administrator can allow it: $_") for qw(leader standby);
+$cluster->on_leader('ALTER ROLE report RESET quorum.allow_proxy');
+$cluster->wait_for_replay($_) for @standbys;
+
+configure($voter, 'ALTER SYSTEM RESET quorum.serve_reads');
+is_eventually(sub { place_with_option($replica, 'standby') }, $voter->{quorum_name}, 'a reader may get another standby');
+my ($script, $output) = ("SHOW quorum.node_name;\n", '');
+my $reader = IPC::Run::start(
+	[ 'psql', '-XAtq', $replica->connstr('postgres') . ' user=report options=-cquorum.connect_to=standby' ],
+	'<', \$script, '>&', \$output, IPC::Run::timeout(180));
+$reader->pump until $output =~ /\n/;
+$cluster->on_leader("SELECT quorum.set_member_kind('$replica->{quorum_name}', 'voter')");
+$cluster->let_lead($voter);
+$script = "INSERT INTO orders VALUES (1);\nSELECT pg_is_in_recovery(), count(*) FROM orders;\n";
+$reader->finish;
+like($output, qr/cannot write in a session that a read replica.*^f\|0$/ms, '... and only reads after its promotion');
+$cluster->let_lead($leader);
+
 # ---- no standby can serve reads ------------------------------------------------------------------
 
 configure($_, 'ALTER SYSTEM SET quorum.serve_reads = off') for @standbys;

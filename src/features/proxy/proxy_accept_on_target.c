@@ -20,10 +20,12 @@
  *   change yet (rule J7).
  * - The client must satisfy this server's access rules (rule J10, proxy_access_rules.c).
  * - quorum.allow_proxy must be on here too (rule J14).
+ * - A reader that came through a learner does not begin to write at a promotion (rule J17).
  * - The session lasts only while the proxy is a member and the ticket's key is valid (rule K9).
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "access/xlog.h"
 #include "common/hashfn.h"
 #include "common/ip.h"
@@ -59,6 +61,10 @@
  * proxy connects again if the client takes longer.
  */
 #define CLIENT_AUTH_WAIT_MS	2000
+
+/* The proxy of this session, if it has chosen this server as a standby. */
+static QuorumNodeId proxy_of_reader = QUORUM_NO_NODE;
+static bool must_not_write = false;
 
 /*
  * Reject the forwarded session with a FATAL error.  The detail goes only to the server log.
@@ -391,6 +397,7 @@ pgq_proxy_accept_session(Port *port)
 	char		member[NI_MAXHOST];
 	MemoryContext caller;
 	PgqTicket	ticket;
+	bool		is_standby;
 
 	if (strcmp(port->user_name, PGQ_PROXY_ROLE) != 0 || !pgq_is_member())
 		return false;
@@ -401,6 +408,7 @@ pgq_proxy_accept_session(Port *port)
 	 */
 	pgq_session_wait_while_becoming_leader();
 	strlcpy(member, port->remote_host, sizeof(member));
+	is_standby = RecoveryInProgress();
 	send_challenge(port, challenge);
 	caller = MemoryContextSwitchTo(TopMemoryContext);
 	receive_ticket(&ticket);
@@ -408,6 +416,8 @@ pgq_proxy_accept_session(Port *port)
 	assume_client_identity(port, &ticket);
 	admit_client_address(port, &ticket);
 	MemoryContextSwitchTo(caller);
+	if (is_standby)
+		proxy_of_reader = (QuorumNodeId) strtoul(ticket.field[PGQ_TICKET_FROM], NULL, 10);
 	pgq_proxy_override_pid_in_notifications((uint32) strtoul(ticket.field[PGQ_TICKET_PID], NULL,
 															 10));
 	pgq_reinit_backend_status();
@@ -445,6 +455,8 @@ pgq_proxy_recheck_accepted_session(void)
 						   "off for this session."),
 				 errhint("Connect to the target member directly. To stay on the member that you "
 						 "connect to, set quorum.connect_to to \"here\".")));
+	must_not_write = proxy_of_reader != QUORUM_NO_NODE &&
+		!pgq_proxy_may_write_through(proxy_of_reader, &profile);
 
 	/*
 	 * If we have lost the leadership, reject the session so that the proxy tries the new leader
@@ -464,4 +476,18 @@ pgq_proxy_recheck_accepted_session(void)
 				 errmsg("this standby is currently not available for read-only sessions"),
 				 errdetail("A standby accepts forwarded sessions only while it is able to serve "
 						   "reads. For example, it must be streaming and replaying WAL.")));
+}
+
+/*
+ * Raise an error if the transaction has written, but its client may only read.  That can happen
+ * after this standby was promoted.  Called before a forwarded session commits or prepares.
+ */
+void
+pgq_proxy_reject_write_from_learner(void)
+{
+	if (must_not_write && TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		ereport(ERROR,
+				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
+				 errmsg("cannot write in a session that a read replica has forwarded"),
+				 errhint("Connect to the leader.")));
 }

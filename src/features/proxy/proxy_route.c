@@ -11,6 +11,7 @@
  *   become one, and roles with REPLICATION are never forwarded.  Monitoring roles and Unix-socket
  *   clients are forwarded only if quorum.connect_to is set for the role, database or connection
  *   (rule J4).
+ * - A learner leads a client to the leader only if an administrator has allowed that (rule J17).
  * - A standby rejects any other session that requests the leader and cannot be forwarded.
  * - A value of quorum.allow_proxy that the client supplies is never used (rule J14).
  *
@@ -33,6 +34,8 @@
 #include "base/caller_check.h"
 #include "base/compat.h"
 #include "base/libpq_backend.h"
+#include "base/shmem.h"
+#include "core/quorum_members.h"
 #include "proxy.h"
 
 #define CONNECT_TO_SETTING		"quorum.connect_to"
@@ -232,12 +235,18 @@ pgq_proxy_client_requests_here(void)
 	return find_client_route(&route) && route == PGQ_ROUTE_HERE;
 }
 
+/* Return the value of quorum.connect_to for the role, the database or the server. */
+static PgqRoute
+configured_connect_to(const PgqLoginProfile *profile)
+{
+	return profile->connect_to_source != PGC_S_DEFAULT ? profile->connect_to : server_connect_to;
+}
+
 /* Return the value of quorum.connect_to for this session, and set *source to its origin. */
 static PgqRoute
 resolve_connect_to(const PgqLoginProfile *profile, GucSource *source)
 {
-	PgqRoute	route = profile->connect_to_source != PGC_S_DEFAULT ? profile->connect_to :
-		server_connect_to;
+	PgqRoute	route = configured_connect_to(profile);
 
 	*source = find_client_route(&route) ? PGC_S_CLIENT : profile->connect_to_source;
 	return route;
@@ -262,8 +271,28 @@ ignores_server_setting(const PgqLoginProfile *profile, GucSource source)
 }
 
 /*
+ * Return true if a client with this profile may write through the given member.  A client's own
+ * request suffices on a voter, which may be the leader itself at any time.  A learner also needs
+ * quorum.connect_to = leader, or quorum.allow_proxy = on for the role or database (rule J17).
+ */
+bool
+pgq_proxy_may_write_through(QuorumNodeId id, const PgqLoginProfile *profile)
+{
+	static QuorumView view;
+	const QuorumMemberView *member;
+
+	if (profile->allow_source != PGC_S_DEFAULT)
+		return profile->allow_proxy;
+	if (configured_connect_to(profile) == PGQ_ROUTE_LEADER &&
+		!ignores_server_setting(profile, profile->connect_to_source))
+		return true;
+	member = pgq_shmem_copy_view(&view) ? quorum_view_find(&view, id) : NULL;
+	return member != NULL && member->member.kind != QUORUM_LEARNER;
+}
+
+/*
  * Return where this session belongs, given the profile of its role and database.  That is the value
- * of quorum.connect_to, or PGQ_ROUTE_HERE if the session must not be forwarded (rules J4, J14).
+ * of quorum.connect_to, or PGQ_ROUTE_HERE if the session must not be forwarded (J4, J14, J17).
  */
 PgqRoute
 pgq_proxy_route(const PgqLoginProfile *profile)
@@ -273,6 +302,8 @@ pgq_proxy_route(const PgqLoginProfile *profile)
 
 	if (profile->is_privileged || !pgq_proxy_is_allowed(profile) ||
 		ignores_server_setting(profile, source))
+		return PGQ_ROUTE_HERE;
+	if (route == PGQ_ROUTE_LEADER && !pgq_proxy_may_write_through(pgq_proxy_local_node_id(), profile))
 		return PGQ_ROUTE_HERE;
 	return route;
 }
@@ -307,7 +338,8 @@ pgq_proxy_reject_if_leader_is_required(const PgqLoginProfile *profile)
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 				 errmsg("this standby cannot forward the session to the leader"),
 				 errdetail("quorum.connect_to requests the leader, but sessions are not forwarded "
-						   "for a privileged role, or if quorum.allow_proxy is off."),
+						   "for a privileged role, or if quorum.allow_proxy is off. A read replica "
+						   "also requires a setting for the role, the database or the server."),
 				 errhint("Connect to the leader, or list all members in the connection string. To "
 						 "use this standby, add \"options=-cquorum.connect_to=here\".")));
 }
