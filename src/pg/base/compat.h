@@ -640,6 +640,7 @@ typedef RelFileNode PgqRelFileLocator;
 #define pgq_locator_relnumber(files)	((files)->relNode)
 #define pgq_commit_dropped_locators(commit)	((commit)->xnodes)
 #define pgq_smgr_created_locator(record)	((record)->rnode)
+#define DropRelationsAllBuffers	DropRelFileNodesAllBuffers
 #endif
 
 /*

@@ -34,6 +34,8 @@ const char *const pgq_ignored_commands[PGQ_IGNORED_COMMANDS] = {
 	"archive_cleanup_command", "recovery_end_command"
 };
 
+static bool after_crash = false;	/* this postmaster has created shared memory before */
+
 static void publish_persistent_state(PgqShared *shared);
 
 /*
@@ -54,13 +56,16 @@ restart_if_crash_recovery_cannot_begin(const char *message)
 }
 
 /*
- * After a crash, the postmaster would start the quorum worker only when hot standby begins (hazard
- * V12), which is too late for rule P13.  Called in the startup process.
+ * Called in the startup process before it replays its first record, which outdates the unlogged
+ * relations.  After a crash, the postmaster would start the quorum worker only when hot standby
+ * begins (hazard V12), which is too late for rule P13.
  */
 static void
-request_background_workers(const char *message)
+before_first_record(const char *message)
 {
-	SendPostmasterSignal(PMSIGNAL_BACKGROUND_WORKER_CHANGE);
+	if (after_crash && pgq_shared->boot_membership == PGQ_MEMBER)
+		SendPostmasterSignal(PMSIGNAL_BACKGROUND_WORKER_CHANGE);
+	pgq_unlogged_discard();
 }
 
 /*
@@ -87,8 +92,10 @@ ignore_recovery_commands(void)
 void
 pgq_boot_load_state_and_prepare_datadir(void)
 {
-	static bool after_crash = false;
+	static bool has_booted = false;
 
+	after_crash = has_booted;
+	has_booted = true;
 	if (pgq_walsync_missed())
 		pg_atomic_write_u32(&pgq_shared->wal_unsynced, 1);
 	publish_persistent_state(pgq_shared);
@@ -96,14 +103,13 @@ pgq_boot_load_state_and_prepare_datadir(void)
 	pgq_archive_load_progress();
 	if (pgq_shared->boot_membership != PGQ_NO_MEMBER)
 		pgq_promote_keep_log_level();
+	pgq_log_watch_register(PGQ_LOG_EVENT_REDO_START, before_first_record);
 	if (after_crash && pgq_shared->boot_membership == PGQ_MEMBER)
-	{
 		pgq_log_watch_register(PGQ_LOG_EVENT_STARTUP_FAILED,
 							   restart_if_crash_recovery_cannot_begin);
-		pgq_log_watch_register(PGQ_LOG_EVENT_REDO_START, request_background_workers);
-	}
-	after_crash = true;
 	pgq_restart_prepare_boot();
+	if (IsPostmasterEnvironment)
+		pgq_unlogged_keep_at_boot();
 }
 
 /*

@@ -275,7 +275,7 @@ on_promotion(const char *message)
 	guard_check(announced_timeline(message));
 }
 
-/* Set *(bool *) is_complete, and if the WAL is complete, prepare its files for a new timeline. */
+/* Set *(bool *) is_complete, and if the WAL is complete, prepare the files for a new timeline. */
 static void
 prepare_wal_files(void *is_complete)
 {
@@ -284,6 +284,7 @@ prepare_wal_files(void *is_complete)
 		return;
 	pgq_short_timeline_ensure_segments();
 	pgq_archive_rebuild_status_files();
+	pgq_unlogged_restore();
 }
 
 /* Returns only when the promotion may go on. */
