@@ -160,7 +160,7 @@ my ($standby) = $cluster->followers;
 my $leader = $cluster->leader;
 SKIP:
 {
-	skip 'a standby can decode from PostgreSQL 16 on', 4 if $version < 16;
+	skip 'a standby can decode from PostgreSQL 16 on', 7 if $version < 16;
 	my $peek =
 	  q{SELECT count(*) > 0 FROM pg_logical_slot_peek_binary_changes('here', NULL, NULL, 'proto_version', '1', 'publication_names', 'pub')};
 	my $making = fork() // die "fork: $!";
@@ -204,7 +204,22 @@ SKIP:
 		't', '... and its own one has every change, also when the leader has one of that name')
 	  or diag($cluster->log_since($standby, 0) =~ /(.*"here".*)/g);
 	$leader->safe_psql('postgres', "SELECT pg_drop_replication_slot('$_')") for 'here', 'there', 'elsewhere';
-	$standby->safe_psql('postgres', "SELECT pg_drop_replication_slot('here')");
+
+	my $findings = q{SELECT what FROM quorum.check() WHERE topic = 'slots' AND severity = 'error'};
+	my $lost = 'a rewind or clone lost logical replication slot "here"';
+	$standby->stop('fast');
+	$cluster->start($standby);
+	$cluster->wait_for_followers;
+	is($cluster->on($standby, $findings), '', 'a restart does not lose the slot');
+	$cluster->let_lead($standby);
+	$cluster->wait_for_followers;
+	my @waiting = $cluster->write_alone($standby, 'CREATE TABLE discarded ()');
+	$cluster->fail_over($standby);
+	$cluster->start_without_waiting($standby);
+	$cluster->wait_for_followers;
+	is($cluster->on($standby, $findings), $lost, 'check reports that a rewind has removed it');
+	is($cluster->on($standby, "SELECT quorum.forget_lost_slot('here')") . $cluster->on($standby, $findings),
+		't', '... until the loss is acknowledged there');
 }
 $subscriber->stop('immediate');
 

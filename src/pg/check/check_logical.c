@@ -48,6 +48,19 @@ check_lost_slots(PgqReportFinding report)
 			   PGQ_LOST_SLOT_TEXT " \"%s\"", (char *) lfirst(cell));
 }
 
+/* Report each slot of this member alone that a rewind or clone has removed. */
+static void
+check_removed_slots(PgqReportFinding report)
+{
+	ListCell   *cell;
+
+	foreach(cell, pgq_removed_slots_get_names())
+		report("error", "The slot was created on a standby, so only this member had it.",
+			   psprintf("Create the slot again and resynchronize its consumer, or run on this member: "
+						"SELECT quorum.forget_lost_slot('%s')", (char *) lfirst(cell)),
+			   PGQ_REMOVED_SLOT_TEXT " \"%s\"", (char *) lfirst(cell));
+}
+
 /*
  * Report each slot of pg_squeeze that is older than this leader's promotion.  Its worker would have
  * dropped it.  Only the name distinguishes such a slot from that of a consumer which will return.
@@ -100,8 +113,8 @@ check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view
 }
 
 /*
- * On the leader, report lost logical slots, and whether the existing ones are copied to a standby
- * and would thus survive a failover.
+ * Report lost logical slots.  On the leader, also report whether the existing ones are copied to a
+ * standby and would thus survive a failover.
  */
 void
 pgq_check_logical_slots_survive_failover(PgqReportFinding report, const QuorumView *view)
@@ -109,6 +122,7 @@ pgq_check_logical_slots_survive_failover(PgqReportFinding report, const QuorumVi
 	const QuorumMemberView *lacking;
 	const char *missing;
 
+	check_removed_slots(report);
 	if (view->role != QUORUM_ROLE_LEADER)
 		return;
 	check_lost_slots(report);

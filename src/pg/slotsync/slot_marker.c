@@ -228,6 +228,13 @@ pgq_slot_was_created_on_standby(const char *name)
 	return strcmp(name, PENDING_SLOT) == 0 || has_marker_file(name, STANDBY_MARKER, true);
 }
 
+/* Likewise, but read the disk, for a process that has no cache. */
+bool
+pgq_slot_has_standby_marker(const char *name)
+{
+	return has_marker_file(name, STANDBY_MARKER, false);
+}
+
 /*
  * Create a marker file for each local logical slot that has none, saying that the slot was created
  * on a standby.  If the slots that existed at boot could not all be marked then, an unmarked slot
