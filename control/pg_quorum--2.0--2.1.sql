@@ -16,6 +16,48 @@
  */
 
 \echo Use "ALTER EXTENSION pg_quorum UPDATE TO '2.1'" to load this file. \quit
+-- ---- application locks and quorum.config --------------------------------------------------------
+
+CREATE OR REPLACE VIEW quorum.leases WITH (security_barrier) AS
+SELECT l.name, l.holder, l.token, l.ttl, l.since, s.until, s.waiting
+FROM quorum.lease_tokens l CROSS JOIN LATERAL quorum.get_lease(l.name, l.token, l.ttl) s
+WHERE l.holder IS NOT NULL AND (s.until IS NULL OR s.until > clock_timestamp())
+	AND starts_with(l.name, coalesce(current_setting('quorum.name_prefix', true), ''));
+
+CREATE OR REPLACE VIEW quorum.config WITH (security_barrier) AS
+SELECT key, value, version, changed_at, changed_by FROM quorum.config_values
+WHERE value IS NOT NULL AND starts_with(key, coalesce(current_setting('quorum.name_prefix', true), ''));
+
+CREATE OR REPLACE FUNCTION quorum.forget(older_than interval DEFAULT '30 days') RETURNS int8
+LANGUAGE sql VOLATILE PARALLEL UNSAFE
+BEGIN ATOMIC
+	WITH leases AS (
+		DELETE FROM quorum.lease_tokens t
+		WHERE t.since < now() - greatest(older_than, '1 day')
+			AND starts_with(t.name, coalesce(current_setting('quorum.name_prefix', true), ''))
+			AND NOT EXISTS (SELECT FROM quorum.leases l WHERE l.name = t.name)
+		RETURNING 1
+	), removed AS (
+		DELETE FROM quorum.config_values c
+		WHERE c.value IS NULL AND c.key <> '' AND c.changed_at < now() - greatest(older_than, '1 day')
+		RETURNING c.version
+	), highest AS (
+		INSERT INTO quorum.config_values AS c (key, value, version, changed_at, changed_by)
+		SELECT '', NULL, max(r.version), now(), session_user FROM removed r HAVING count(*) > 0
+		ON CONFLICT ON CONSTRAINT config_values_pkey DO UPDATE
+		SET version = greatest(c.version, excluded.version), changed_at = excluded.changed_at,
+			changed_by = excluded.changed_by
+		RETURNING 1
+	)
+	SELECT (SELECT count(*) FROM leases) + (SELECT count(*) FROM removed);
+END;
+
+-- ---- logical slots ------------------------------------------------------------------------------
+
+COMMENT ON FUNCTION quorum.forget_lost_slot(text) IS
+	'Dismisses the report that this logical replication slot was lost, and returns true if there was such a report. '
+	'Run it on the member that reports the loss';
+
 -- ---- privileges ---------------------------------------------------------------------------------
 
 -- Default privileges have applied to each object that this command has created, also in the scripts of

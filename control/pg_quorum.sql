@@ -334,8 +334,8 @@ CREATE FUNCTION quorum.forget_lost_slot(slot_name text) RETURNS boolean
 LANGUAGE C VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_forget_lost_slot';
 COMMENT ON FUNCTION quorum.forget_lost_slot(text) IS
-	'Dismisses the report that a leader change lost this logical replication slot, and returns true if there was such '
-	'a report. Leader only';
+	'Dismisses the report that this logical replication slot was lost, and returns true if there was such a report. '
+	'Run it on the member that reports the loss';
 REVOKE ALL ON FUNCTION quorum.forget_lost_slot(text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.force(confirm text, timeout interval DEFAULT '60s') RETURNS void
@@ -1088,10 +1088,11 @@ REVOKE ALL ON FUNCTION quorum.get_lease(text, int8, interval) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_lease(text, int8, interval) TO pg_monitor;
 
 -- Expired locks are omitted, except on a standby, which does not know when a lock expires.
-CREATE VIEW quorum.leases AS
+CREATE VIEW quorum.leases WITH (security_barrier) AS
 SELECT l.name, l.holder, l.token, l.ttl, l.since, s.until, s.waiting
 FROM quorum.lease_tokens l CROSS JOIN LATERAL quorum.get_lease(l.name, l.token, l.ttl) s
-WHERE l.holder IS NOT NULL AND (s.until IS NULL OR s.until > clock_timestamp());
+WHERE l.holder IS NOT NULL AND (s.until IS NULL OR s.until > clock_timestamp())
+	AND starts_with(l.name, coalesce(current_setting('quorum.name_prefix', true), ''));
 COMMENT ON VIEW quorum.leases IS
 	'One row per application lock that is currently held; a standby also shows expired locks';
 COMMENT ON COLUMN quorum.leases.name IS 'Name of the application lock';
@@ -1128,8 +1129,9 @@ COMMENT ON COLUMN quorum.config_values.changed_by IS 'Role that made the last ch
 REVOKE ALL ON quorum.config_values FROM PUBLIC;
 GRANT SELECT ON quorum.config_values TO pg_database_owner;
 
-CREATE VIEW quorum.config AS
-SELECT key, value, version, changed_at, changed_by FROM quorum.config_values WHERE value IS NOT NULL;
+CREATE VIEW quorum.config WITH (security_barrier) AS
+SELECT key, value, version, changed_at, changed_by FROM quorum.config_values
+WHERE value IS NOT NULL AND starts_with(key, coalesce(current_setting('quorum.name_prefix', true), ''));
 COMMENT ON VIEW quorum.config IS 'One row per key of the application configuration that quorum.config_set() stores';
 COMMENT ON COLUMN quorum.config.key IS 'Configuration key';
 COMMENT ON COLUMN quorum.config.value IS 'Current value of the key';
@@ -1184,6 +1186,7 @@ BEGIN ATOMIC
 	WITH leases AS (
 		DELETE FROM quorum.lease_tokens t
 		WHERE t.since < now() - greatest(older_than, '1 day')
+			AND starts_with(t.name, coalesce(current_setting('quorum.name_prefix', true), ''))
 			AND NOT EXISTS (SELECT FROM quorum.leases l WHERE l.name = t.name)
 		RETURNING 1
 	), removed AS (

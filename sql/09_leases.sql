@@ -129,6 +129,20 @@ SET quorum.name_prefix = '';
 SELECT * FROM quorum.leases;
 SELECT * FROM quorum.lease_tokens;
 RESET ROLE;
+
+-- The views show only the names with the prefix, even to a function that tells what it is given.
+GRANT SELECT ON quorum.leases, quorum.config TO regress_quorum_app;
+GRANT EXECUTE ON FUNCTION quorum.get_lease TO regress_quorum_app;
+SET ROLE regress_quorum_app;
+CREATE FUNCTION pg_temp.tell(name text) RETURNS boolean LANGUAGE plpgsql COST 0.001
+AS $$ BEGIN RAISE NOTICE '%', name; RETURN true; END $$;
+SELECT name FROM quorum.leases WHERE pg_temp.tell(name);
+SELECT key FROM quorum.config WHERE pg_temp.tell(key);
+RESET ROLE;
+
+-- A lock that the view hides is still held.
+UPDATE quorum.lease_tokens SET since = now() - interval '40 days' WHERE name = 'old.given_back';
+SELECT quorum.forget() AS forgotten;
 RESET quorum.name_prefix;
 DROP OWNED BY regress_quorum_app;
 DROP ROLE regress_quorum_app;
