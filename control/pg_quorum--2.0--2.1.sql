@@ -58,6 +58,32 @@ COMMENT ON FUNCTION quorum.forget_lost_slot(text) IS
 	'Dismisses the report that this logical replication slot was lost, and returns true if there was such a report. '
 	'Run it on the member that reports the loss';
 
+-- ---- internal: verifying data -------------------------------------------------------------------
+
+CREATE FUNCTION quorum.page_digests(path text, start bigint, count bigint) RETURNS text
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_page_digests';
+COMMENT ON FUNCTION quorum.page_digests(text, bigint, bigint) IS
+	'Internal: returns the digests of a range of pages in a relation file';
+REVOKE ALL ON FUNCTION quorum.page_digests(text, bigint, bigint) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.page_digests(text, bigint, bigint) TO pg_monitor;
+
+CREATE FUNCTION quorum.file_relation(path text) RETURNS text
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_file_relation';
+COMMENT ON FUNCTION quorum.file_relation(text) IS
+	'Internal: describes the committed and valid relation that has the file, or returns NULL if there is none';
+REVOKE ALL ON FUNCTION quorum.file_relation(text) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.file_relation(text) TO pg_monitor;
+
+CREATE FUNCTION quorum.report_damaged_page(path text, block bigint) RETURNS boolean
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_report_damaged_page';
+COMMENT ON FUNCTION quorum.report_damaged_page(text, bigint) IS
+	'Internal: marks this member as damaged, and returns whether it was marked';
+REVOKE ALL ON FUNCTION quorum.report_damaged_page(text, bigint) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.report_damaged_page(text, bigint) TO pg_monitor;
+
 -- ---- privileges ---------------------------------------------------------------------------------
 
 -- Default privileges have applied to each object that this command has created, also in the scripts of
@@ -84,7 +110,8 @@ BEGIN
 				get_transport, get_turn, get_upstream, get_wal_directory, hba, hba_try, health, history, is_encrypted,
 				is_leader, lag, lag_interval, leader, leases, library_version, members, proxied_sessions, relation_files,
 				relation_of, replication, report_invalid_wal, report_lost_page, restarts, rollback_transactions, rollbacks,
-				settings, settings_try, sites, status, transport, undo_point, wal_barrier}'),
+				settings, settings_try, sites, status, transport, undo_point, wal_barrier,
+				file_relation, page_digests, report_damaged_page}'),
 			('pg_database_owner'::regrole::oid, '{config_values, lease_tokens}')
 		), objects (classid, objid, name, owner, acl, kind, keyword, privilege) AS (
 			SELECT tableoid, oid, proname, proowner, proacl, 'f', 'FUNCTION', 'EXECUTE' FROM pg_catalog.pg_proc

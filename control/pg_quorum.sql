@@ -1578,6 +1578,30 @@ COMMENT ON FUNCTION quorum.relation_files() IS
 REVOKE ALL ON FUNCTION quorum.relation_files() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.relation_files() TO pg_monitor;
 
+CREATE FUNCTION quorum.page_digests(path text, start bigint, count bigint) RETURNS text
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_page_digests';
+COMMENT ON FUNCTION quorum.page_digests(text, bigint, bigint) IS
+	'Internal: returns the digests of a range of pages in a relation file';
+REVOKE ALL ON FUNCTION quorum.page_digests(text, bigint, bigint) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.page_digests(text, bigint, bigint) TO pg_monitor;
+
+CREATE FUNCTION quorum.file_relation(path text) RETURNS text
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_file_relation';
+COMMENT ON FUNCTION quorum.file_relation(text) IS
+	'Internal: describes the committed and valid relation that has the file, or returns NULL if there is none';
+REVOKE ALL ON FUNCTION quorum.file_relation(text) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.file_relation(text) TO pg_monitor;
+
+CREATE FUNCTION quorum.report_damaged_page(path text, block bigint) RETURNS boolean
+LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
+AS 'MODULE_PATHNAME', 'pgq_report_damaged_page';
+COMMENT ON FUNCTION quorum.report_damaged_page(text, bigint) IS
+	'Internal: marks this member as damaged, and returns whether it was marked';
+REVOKE ALL ON FUNCTION quorum.report_damaged_page(text, bigint) FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.report_damaged_page(text, bigint) TO pg_monitor;
+
 CREATE FUNCTION quorum.empty_pages(path text, start bigint, count bigint)
 RETURNS TABLE (first_block bigint, blocks bigint)
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE

@@ -48,6 +48,7 @@
 #include "base/background_worker.h"
 #include "health.h"
 #include "preflight/preflight.h"
+#include "relation_lookup.h"
 
 /* A role that holds a lock on a catalog must not delay the inspection of other databases. */
 #define LOCK_TIMEOUT_SETTING	"1s"
@@ -57,19 +58,6 @@ typedef const char *(*RowInspector) (HeapTuple row, TupleDesc descriptor);
 
 static bool is_database_worker = false;
 static PgqMissingLibraries missing_libraries;
-
-/* Return the path of the relation's first file, or NULL if it has none or has been dropped. */
-static char *
-get_relation_path(Oid relation)
-{
-	LOCAL_FCINFO(call, 1);
-	Datum		path;
-
-	InitFunctionCallInfoData(*call, NULL, 1, InvalidOid, NULL, NULL);
-	call->args[0] = (NullableDatum) {ObjectIdGetDatum(relation), false};
-	path = pg_relation_filepath(call);
-	return call->isnull ? NULL : TextDatumGetCString(path);
-}
 
 /* RowInspector for pg_class. */
 static const char *
@@ -82,14 +70,14 @@ inspect_relation(HeapTuple row, TupleDesc descriptor)
 	if (relation->relpersistence != RELPERSISTENCE_PERMANENT ||
 		!RELKIND_HAS_STORAGE(relation->relkind))
 		return NULL;
-	path = get_relation_path(relation->oid);
+	path = pgq_relation_lookup_path(relation->oid);
 	if (path == NULL || access(path, R_OK | W_OK) == 0)
 		return NULL;
 
 	/* The relation may have been dropped or rewritten meanwhile.  Look again, with a lock. */
 	if (!ConditionalLockRelationOid(relation->oid, AccessShareLock))
 		return NULL;
-	path = get_relation_path(relation->oid);
+	path = pgq_relation_lookup_path(relation->oid);
 	if (path != NULL && access(path, R_OK | W_OK) != 0)
 		problem = psprintf("could not access file \"%s\" of \"%s\": %m", path,
 						   NameStr(relation->relname));

@@ -1,15 +1,11 @@
 /*
  * data_verification.c
- *	  SQL functions with which "pg_quorum check --data" finds pages that a member has lost, and with
+ *	  SQL functions with which "pg_quorum check --data" compares the pages of the members, and with
  *	  which a standby reports invalid WAL to its leader.
  *
- * PostgreSQL accepts a page of zeros and a truncated file, so only another member can show that the
- * page had contents.  bin/cluster/compare_pages.c explains the comparison.  A page is "empty" here
- * if it is uninitialized or lies beyond the end of its relation.
- *
- * The functions read files, not shared buffers, and take no lock, so one session covers all
- * databases.  They consider only the main forks of permanent relations, because the other forks are
- * not fully WAL-logged.
+ * bin/cluster/compare_pages.c explains the comparison.  The functions read files and dirty buffers,
+ * and lock no relation, so one session covers all databases.  They consider only the main forks of
+ * permanent relations, because the other forks are not fully WAL-logged.
  */
 #include "postgres.h"
 
@@ -17,16 +13,23 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "access/bufmask.h"
+#include "access/heapam_xlog.h"
 #include "access/htup_details.h"
 #include "access/transam.h"
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
 #include "catalog/pg_database.h"
+#include "catalog/pg_tablespace_d.h"
+#include "commands/dbcommands.h"
 #include "common/relpath.h"
 #include "miscadmin.h"
-#include "storage/bufpage.h"
+#include "port/pg_crc32c.h"
+#include "storage/bufmgr.h"
 #include "storage/fd.h"
 #include "utils/builtins.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
 #include "utils/pg_lsn.h"
 #include "utils/syscache.h"
 
@@ -35,12 +38,19 @@
 #include "base/conninfo.h"
 #include "base/files.h"
 #include "base/guc.h"
+#include "base/server_layout.h"
+#include "health/compat_pages.h"
 #include "health/health.h"
+#include "health/relation_lookup.h"
+#include "shared/page_digest.h"
 #include "sql.h"
 #include "stream/wal_repair.h"
 #include "wal/noop_record.h"
 
 PG_FUNCTION_INFO_V1(pgq_relation_files);
+PG_FUNCTION_INFO_V1(pgq_page_digests);
+PG_FUNCTION_INFO_V1(pgq_file_relation);
+PG_FUNCTION_INFO_V1(pgq_report_damaged_page);
 PG_FUNCTION_INFO_V1(pgq_empty_pages);
 PG_FUNCTION_INFO_V1(pgq_first_written_page);
 PG_FUNCTION_INFO_V1(pgq_report_lost_page);
@@ -51,8 +61,8 @@ PG_FUNCTION_INFO_V1(pgq_wal_barrier);
 typedef struct PageRange
 {
 	char	   *path;			/* of the first segment, relative to the data directory */
-	Oid			database;		/* InvalidOid for a shared catalog */
-	Oid			file_number;
+	PgqRelFileLocator files;
+	bool		is_permanent;	/* false if the relation has been dropped, or is unlogged */
 	BlockNumber first;
 	BlockNumber end;			/* exclusive */
 	BlockNumber segment;		/* the one that "fd" belongs to, or InvalidBlockNumber */
@@ -169,33 +179,35 @@ pgq_relation_files(PG_FUNCTION_ARGS)
 
 /* ---- reading pages ---- */
 
-/* Fill in the database and the file number.  Returns false if the path is invalid. */
+/* Fill in *files.  Returns false if the path is invalid. */
 static bool
-parse_relation_path(PageRange *range)
+parse_relation_path(const char *path, PgqRelFileLocator *files)
 {
-	Oid			tablespace;
+	Oid		   *tablespace = &pgq_locator_tablespace(files);
+	Oid		   *database = &pgq_locator_database(files);
+	Oid		   *number = &pgq_locator_relnumber(files);
 	int			length = -1;
 
-	range->database = InvalidOid;
-	return (sscanf(range->path, "global/%u%n", &range->file_number, &length) == 1 ||
-			sscanf(range->path, "base/%u/%u%n", &range->database, &range->file_number, &length) == 2 ||
-			sscanf(range->path, "pg_tblspc/%u/" TABLESPACE_VERSION_DIRECTORY "/%u/%u%n", &tablespace,
-				   &range->database, &range->file_number, &length) == 3) &&
-		range->path[length] == '\0';
+	*tablespace = path[0] == 'g' ? GLOBALTABLESPACE_OID : DEFAULTTABLESPACE_OID;
+	*database = InvalidOid;
+	return (sscanf(path, "global/%u%n", number, &length) == 1 ||
+			sscanf(path, "base/%u/%u%n", database, number, &length) == 2 ||
+			sscanf(path, "pg_tblspc/%u/" TABLESPACE_VERSION_DIRECTORY "/%u/%u%n", tablespace,
+				   database, number, &length) == 3) &&
+		path[length] == '\0';
 }
 
 /*
- * Prepare to read "count" pages.  The path and the first block are the first two arguments of the
- * SQL function.  The range has no pages if the relation has been dropped, or is unlogged.
+ * Prepare to read "count" pages.  The path is the first argument of the SQL function.  The range
+ * has no pages unless the relation is permanent.
  */
 static void
-open_page_range(PageRange *range, FunctionCallInfo fcinfo, int64 count)
+open_page_range(PageRange *range, FunctionCallInfo fcinfo, int64 first, int64 count)
 {
-	int64		first = PG_GETARG_INT64(1);
-
 	require_replication_role();
 	range->path = text_to_cstring(PG_GETARG_TEXT_PP(0));
-	if (!parse_relation_path(range) || first < 0 || first > InvalidBlockNumber || count < 0)
+	if (!parse_relation_path(range->path, &range->files) ||
+		first < 0 || first > InvalidBlockNumber || count < 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("invalid range of pages in \"%s\"", range->path),
@@ -203,7 +215,8 @@ open_page_range(PageRange *range, FunctionCallInfo fcinfo, int64 count)
 						   "must not be negative."),
 				 errhint("Use a path that quorum.relation_files() returns.")));
 	range->first = range->end = (BlockNumber) first;
-	if (is_permanent_relation(range->path))
+	range->is_permanent = is_permanent_relation(range->path);
+	if (range->is_permanent)
 		range->end += (BlockNumber) Min(count, InvalidBlockNumber - first);
 	range->segment = InvalidBlockNumber;
 	range->fd = -1;
@@ -242,6 +255,227 @@ read_page(PageRange *range, BlockNumber block, PGAlignedBlock *page)
 	return length;
 }
 
+/*
+ * Copy the page from shared buffers and return true, if it has changes that its file lacks.  For a
+ * clean buffer the file counts, because the storage may have lost the write.
+ */
+static bool
+copy_dirty_page(const PageRange *range, BlockNumber block, PGAlignedBlock *page)
+{
+	BufferTag	tag;
+	uint32		hash;
+	Buffer		buffer;
+	bool		is_dirty;
+
+	pgq_init_buffer_tag(tag, range->files, block);
+	hash = BufTableHashCode(&tag);
+	LWLockAcquire(BufMappingPartitionLock(hash), LW_SHARED);
+	buffer = BufTableLookup(&tag, hash) + 1;
+	LWLockRelease(BufMappingPartitionLock(hash));
+	if (buffer == InvalidBuffer || !ReadRecentBuffer(range->files, MAIN_FORKNUM, block, buffer))
+		return false;
+
+	/* A change may be logged before the buffer is marked dirty, but both happen under the lock. */
+	LockBuffer(buffer, BUFFER_LOCK_SHARE);
+	is_dirty = pgq_buffer_is_dirty(buffer);
+	if (is_dirty)
+		memcpy(page->data, BufferGetPage(buffer), BLCKSZ);
+	UnlockReleaseBuffer(buffer);
+	return is_dirty;
+}
+
+/*
+ * Return true if all members receive this version of the page.
+ *
+ * WAL starts in the second segment.  A lower page LSN means that the page has not been WAL-logged,
+ * as during an index build or after a relation was extended, or that initdb has written it.
+ */
+static bool
+is_page_replicated(const PageRange *range, Page page)
+{
+	return PageGetLSN(page) >= (XLogRecPtr) wal_segment_size ||
+		(pgq_locator_relnumber(&range->files) < FirstNormalObjectId && !PageIsEmpty(page));
+}
+
+/* Read the current version of a page, and return its PgqPageDigest.kind. */
+static char
+read_current_page(PageRange *range, BlockNumber block, PGAlignedBlock *page)
+{
+	bool		is_dirty = copy_dirty_page(range, block, page);
+	ssize_t		length = is_dirty ? BLCKSZ : read_page(range, block, page);
+
+	if (length == 0)
+		return PGQ_PAGE_ABSENT;
+	if (length < BLCKSZ || PageIsNew(page->data) ||
+		(!is_dirty && !pgq_page_is_verified(page->data, block)))
+		return PGQ_PAGE_INVALID;
+	if (!is_page_replicated(range, page->data))
+		return PGQ_PAGE_UNLOGGED;
+	return PageIsEmpty(page->data) ? PGQ_PAGE_BLANK : PGQ_PAGE_FILLED;
+}
+
+/* ---- digests ---- */
+
+/* Return true if heap_mask() stays within the page.  Other table access methods have no such items. */
+static bool
+is_heap_page(Page page)
+{
+	OffsetNumber last = PageGetMaxOffsetNumber(page);
+
+	if (PageGetSpecialSize(page) != 0)
+		return false;
+	for (OffsetNumber offset = FirstOffsetNumber; offset <= last; offset++)
+	{
+		ItemId		item = PageGetItemId(page, offset);
+		Size		start = ItemIdGetOffset(item);
+
+		if ((ItemIdIsNormal(item) || ItemIdHasStorage(item)) &&
+			(start < ((PageHeader) page)->pd_upper || start != MAXALIGN(start) ||
+			 ItemIdGetLength(item) < SizeofHeapTupleHeader || start + ItemIdGetLength(item) > BLCKSZ))
+			return false;
+	}
+	return true;
+}
+
+/*
+ * Mask what may change without WAL, as wal_consistency_checking does, and return a CRC of the rest.
+ * A file does not tell its access method, so we leave out the special space, where indexes keep
+ * their hints.
+ */
+static pg_crc32c
+compute_masked_crc(Page page, BlockNumber block)
+{
+	PageHeader	header = (PageHeader) page;
+	pg_crc32c	crc;
+
+	if (header->pd_lower < SizeOfPageHeaderData || header->pd_lower > header->pd_upper ||
+		header->pd_upper > header->pd_special || header->pd_special > BLCKSZ)
+		return 0;
+	if (is_heap_page(page))
+		heap_mask(page, block);
+	else
+	{
+		mask_page_lsn_and_checksum(page);
+		mask_page_hint_bits(page);
+		mask_unused_space(page);
+		mask_lp_flags(page);
+	}
+	INIT_CRC32C(crc);
+	COMP_CRC32C(crc, page, header->pd_special);
+	FIN_CRC32C(crc);
+	return crc;
+}
+
+/*
+ * quorum.page_digests(path, first_block, blocks): return the PgqPageDigest of each page in the
+ * range, as one string.  Returns NULL if the relation has been dropped, or is unlogged.
+ */
+Datum
+pgq_page_digests(PG_FUNCTION_ARGS)
+{
+	PageRange	range;
+	StringInfoData digests;
+
+	open_page_range(&range, fcinfo, PG_GETARG_INT64(1), PG_GETARG_INT64(2));
+	if (!pgq_layout_buffers_match)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("pg_quorum was built for another layout of the shared buffers")));
+	if (!range.is_permanent)
+		PG_RETURN_NULL();
+	initStringInfo(&digests);
+	for (BlockNumber block = range.first; block < range.end; block++)
+	{
+		PGAlignedBlock page;
+		char		kind = read_current_page(&range, block, &page);
+		bool		has_contents = kind == PGQ_PAGE_BLANK || kind == PGQ_PAGE_FILLED;
+		uint32		lsn = has_contents ? (uint32) PageGetLSN(page.data) : 0;
+
+		CHECK_FOR_INTERRUPTS();
+		appendStringInfo(&digests, "%c%08X%08X", kind, lsn,
+						 has_contents ? compute_masked_crc(page.data, block) : 0);
+	}
+	close_page_range(&range);
+	PG_RETURN_TEXT_P(cstring_to_text_with_len(digests.data, digests.len));
+}
+
+/* ---- recording the result ---- */
+
+/* DROP DATABASE discards dirty buffers long before it removes the files and logs that. */
+static bool
+is_database_dropped(Oid database)
+{
+	HeapTuple	row;
+
+	if (!OidIsValid(database))
+		return false;
+	AcceptInvalidationMessages();
+	row = SearchSysCacheCopy1(DATABASEOID, ObjectIdGetDatum(database));
+	return row == NULL || ((Form_pg_database) GETSTRUCT(row))->datconnlimit < -1;
+}
+
+/*
+ * quorum.file_relation(path): describe the committed and valid relation that has this file, or
+ * return NULL if there is none.  A truncation that was in progress has ended when this returns.
+ */
+Datum
+pgq_file_relation(PG_FUNCTION_ARGS)
+{
+	PageRange	range;
+	Oid			database;
+	char	   *name;
+
+	open_page_range(&range, fcinfo, 0, 0);
+	pgq_require_part(palloc(sizeof(QuorumView)));
+	database = pgq_locator_database(&range.files);
+	name = is_database_dropped(database) ? "" : pgq_relation_lookup_name(range.files, range.path);
+	if (is_database_dropped(database) || (name != NULL && name[0] == '\0'))
+		PG_RETURN_NULL();
+	if (name == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("could not look up relation %s", range.path),
+				 errhint("The server log has the reason.")));
+	if (OidIsValid(database))
+		name = psprintf("%s in database \"%s\"", name, get_database_name(database));
+	PG_RETURN_DATUM(pgq_valid_text_datum(name));
+}
+
+/* Return true for a superuser, and for the role with which the members connect to each other. */
+static bool
+is_trusted_caller(void)
+{
+	char		role[PGQ_CONNINFO_VALUE_SIZE];
+
+	pgq_conninfo_get_value(pgq_conninfo, "user", role, sizeof(role));
+	return superuser() || strcmp(GetUserNameFromId(GetUserId(), false), role) == 0;
+}
+
+/*
+ * quorum.report_damaged_page(path, block): mark this member as damaged, and return whether it was
+ * marked.  We cannot verify what the other members have, so the caller must be trusted.
+ */
+Datum
+pgq_report_damaged_page(PG_FUNCTION_ARGS)
+{
+	PageRange	range;
+
+	open_page_range(&range, fcinfo, PG_GETARG_INT64(1), 0);
+	pgq_require_part(palloc(sizeof(QuorumView)));
+	if (is_trusted_caller())
+	{
+		pgq_damage_record_page(range.path, range.first);
+		PG_RETURN_BOOL(true);
+	}
+	ereport(WARNING,
+			(errmsg("quorum: this member was not marked as damaged"),
+			 errdetail("Only a superuser or the replication role of the members may report a damaged page."),
+			 errhint("Run \"pg_quorum check --data -D DATADIR\" on the host of a member.")));
+	PG_RETURN_BOOL(false);
+}
+
+/* ---- COMPAT 2.0: its command compares only whether pages are empty ---- */
+
 static bool
 is_page_empty(PageRange *range, BlockNumber block)
 {
@@ -259,7 +493,7 @@ pgq_empty_pages(PG_FUNCTION_ARGS)
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	PageRange	range;
 
-	open_page_range(&range, fcinfo, PG_GETARG_INT64(2));
+	open_page_range(&range, fcinfo, PG_GETARG_INT64(1), PG_GETARG_INT64(2));
 	InitMaterializedSRF(fcinfo, 0);
 	for (int64 block = range.first; block < range.end; block++)
 	{
@@ -280,20 +514,6 @@ pgq_empty_pages(PG_FUNCTION_ARGS)
 }
 
 /*
- * Return true if every member has received this page by the time it has replayed up to "lsn".
- *
- * WAL starts in the second segment.  A lower page LSN means that the page has not been WAL-logged,
- * as during an index build or after a relation was extended, or that initdb has written it.
- */
-static bool
-is_page_replicated(const PageRange *range, Page page, XLogRecPtr lsn)
-{
-	if (PageGetLSN(page) >= (XLogRecPtr) wal_segment_size)
-		return PageGetLSN(page) <= lsn;
-	return range->file_number < FirstNormalObjectId && !PageIsEmpty(page);
-}
-
-/*
  * quorum.first_written_page(path, first_block, blocks, up_to): return the first valid page in the
  * range that was last modified at or before the LSN "up_to", or NULL.
  */
@@ -303,12 +523,12 @@ pgq_first_written_page(PG_FUNCTION_ARGS)
 	PageRange	range;
 	PGAlignedBlock page;
 
-	open_page_range(&range, fcinfo, PG_GETARG_INT64(2));
+	open_page_range(&range, fcinfo, PG_GETARG_INT64(1), PG_GETARG_INT64(2));
 	for (BlockNumber block = range.first;
 		 block < range.end && read_page(&range, block, &page) == BLCKSZ; block++)
 	{
-		if (!PageIsNew(page.data) && is_page_replicated(&range, page.data, PG_GETARG_LSN(3)) &&
-			pgq_page_is_verified(page.data, block))
+		if (!PageIsNew(page.data) && is_page_replicated(&range, page.data) &&
+			PageGetLSN(page.data) <= PG_GETARG_LSN(3) && pgq_page_is_verified(page.data, block))
 		{
 			close_page_range(&range);
 			PG_RETURN_INT64(block);
@@ -318,30 +538,9 @@ pgq_first_written_page(PG_FUNCTION_ARGS)
 	PG_RETURN_NULL();
 }
 
-/* ---- recording the result ---- */
-
-/* DROP DATABASE discards dirty buffers long before it removes the files and logs that. */
-static bool
-is_database_dropped(Oid database)
-{
-	HeapTuple	row = SearchSysCacheCopy1(DATABASEOID, ObjectIdGetDatum(database));
-
-	return row == NULL || ((Form_pg_database) GETSTRUCT(row))->datconnlimit < -1;
-}
-
-/* Return true for a superuser, and for the role with which the members connect to each other. */
-static bool
-is_trusted_caller(void)
-{
-	char		role[PGQ_CONNINFO_VALUE_SIZE];
-
-	pgq_conninfo_get_value(pgq_conninfo, "user", role, sizeof(role));
-	return superuser() || strcmp(GetUserNameFromId(GetUserId(), false), role) == 0;
-}
-
 /*
- * quorum.report_lost_page(path, block): return whether the page is still empty.  We cannot verify
- * that it should have contents, so only a trusted caller marks this member as damaged.
+ * quorum.report_lost_page(path, block): return whether the page is still empty, and if so report it
+ * as damaged.
  */
 Datum
 pgq_report_lost_page(PG_FUNCTION_ARGS)
@@ -349,20 +548,16 @@ pgq_report_lost_page(PG_FUNCTION_ARGS)
 	PageRange	range;
 	bool		is_lost;
 
-	open_page_range(&range, fcinfo, 1);
-	pgq_require_part(palloc(sizeof(QuorumView)));
+	open_page_range(&range, fcinfo, PG_GETARG_INT64(1), 1);
 	is_lost = range.first < range.end && is_page_empty(&range, range.first) &&
-		!(OidIsValid(range.database) && is_database_dropped(range.database));
+		!is_database_dropped(pgq_locator_database(&range.files));
 	close_page_range(&range);
-	if (is_lost && is_trusted_caller())
-		pgq_damage_record_page(range.path, range.first);
-	else if (is_lost)
-		ereport(WARNING,
-				(errmsg("quorum: this member was not marked as damaged"),
-				 errdetail("Only a superuser or the replication role of the members may report a lost page."),
-				 errhint("Run \"pg_quorum check --data -D DATADIR\" on the host of a member.")));
+	if (is_lost)
+		(void) pgq_report_damaged_page(fcinfo);
 	PG_RETURN_BOOL(is_lost);
 }
+
+/* ---- WAL ---- */
 
 /*
  * quorum.report_invalid_wal(lsn): mark this leader as damaged if its WAL record at "lsn" is invalid,
