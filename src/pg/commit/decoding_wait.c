@@ -112,10 +112,15 @@ decode_after_quorum_flush(LogicalDecodingContext *ctx, XLogRecordBuffer *buf)
 void
 pgq_decoding_wait_install(void)
 {
+	static bool installed = false;
+
 	Assert(!IsUnderPostmaster);
+	if (installed)
+		return;					/* another library may have wrapped our function since */
+	installed = true;
 	for (int i = 0; i <= RM_MAX_ID; i++)
 	{
-		if (RmgrTable[i].rm_name == NULL || RmgrTable[i].rm_decode == decode_after_quorum_flush)
+		if (RmgrTable[i].rm_name == NULL)
 			continue;
 		original_decode[i] = RmgrTable[i].rm_decode;
 		RmgrTable[i].rm_decode = decode_after_quorum_flush;
