@@ -39,7 +39,7 @@ print_member_attributes(const QuorumMember *self)
 }
 
 /*
- * Print this member's name and attributes, then the PostgreSQL address of each other member with
+ * Print this member's name, ID and attributes, then the PostgreSQL address of each other member with
  * data, one item per line.  With "origin", also print where this member itself used to run.
  */
 static void
@@ -48,6 +48,7 @@ print_members(const QuorumHardState *hard, bool origin)
 	int			self = quorum_members_find(&hard->members, hard->node_id);
 
 	printf("self %s\n", self >= 0 ? hard->members.members[self].name : "-");
+	printf("id %u\n", hard->node_id);
 	if (self >= 0)
 		print_member_attributes(&hard->members.members[self]);
 	for (int i = 0; i < hard->members.count; i++)

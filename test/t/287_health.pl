@@ -330,9 +330,9 @@ my $addresses = slurp_file("$copy/pg_quorum/members");
 truncate "$copy/pg_quorum/members", 0;
 append_to_file("$copy/pg_quorum/members", "127.0.0.1 $port{4}[0]\n$addresses");
 like(
-	join(' ', run_it('pg_quorum', 'status', '-D', $copy)),
-	qr/\A[1]  healthy: .*no server is running/s,
-	'without the local server, status fails even in a healthy cluster');
+	join(' ', run_it('pg_quorum', 'pause', '-D', $copy)),
+	qr/\A[3] .*error: no server is running/s,
+	'... nor does the copy of a member that is down');
 
 # ---- a member that is cut off from the leader -----------------------------------------------
 
@@ -424,6 +424,13 @@ like(
 	(on($removed, 'status'))[1],
 	qr/\A this member, n$removed, was removed from the cluster\n degraded: leader n$leader/,
 	'a removed member says so in the first line');
+pg_ctl($removed, 'stop', '-m', 'fast');
+like(
+	join(' ', on($removed, 'pause')),
+	qr/\A[3] .*error: .* no longer belongs to a member of the cluster/s,
+	'its directory does not lead to the other members');
+pg_ctl($removed, 'start');
+wait_until('it learns of the removal again', sub { page($removed) =~ /<h1[^>]*>Down: this member was removed/ });
 kill_node($_) for grep { $_ != $removed } 1 .. 3;
 for my $command ('status', 'check')
 {

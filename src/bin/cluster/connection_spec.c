@@ -310,6 +310,9 @@ static char *known_port;
 
 static bool requires_local_server = false;
 
+/* The node ID of the stopped member named with -D, until the cluster has been asked about it. */
+static int	unconfirmed_id = 0;
+
 /* Let this subcommand fail if the server named with -D is down, instead of using other members. */
 void
 spec_require_local_server(void)
@@ -338,15 +341,24 @@ may_be_restarting(const char *directory)
 		access(psprintf("%s/pg_quorum/members", directory), F_OK) == 0;
 }
 
+/* Output callback for "pg_quorum_witness --members". */
+static bool
+store_node_id(const char *line, void *id)
+{
+	(void) sscanf(line, "id %d", (int *) id);
+	return true;
+}
+
 /*
  * Return true if the command can use other members although no server runs in "directory", and warn
- * about that once.  If a server runs at the member's own address, the directory is only a copy, and
- * its user does not expect to change the original cluster.
+ * about that once.  The user of a copy does not expect to change the original cluster, so the state
+ * file must have been written for this directory, and no server may run at the member's address.
  */
 static bool
 can_use_other_members(const char *directory)
 {
 	static bool warned = false;
+	const char *arguments[] = {program("pg_quorum_witness"), "--members", directory, NULL};
 	char	   *hosts;
 	char	   *ports;
 
@@ -354,12 +366,47 @@ can_use_other_members(const char *directory)
 		return false;
 	if (warned)
 		return true;
-	if (port_refuses(strsep(&hosts, ","), atoi(ports), DEFAULT_TIMEOUT_SECONDS * 1000) == NULL)
+	if (!hear_program(arguments, store_node_id, &unconfirmed_id) ||
+		port_refuses(strsep(&hosts, ","), atoi(ports), DEFAULT_TIMEOUT_SECONDS * 1000) == NULL)
 		return false;
 	pg_log_warning("no server is running in data directory \"%s\"", directory);
 	pg_log_warning_detail("The command connects to the members that this server has last known.");
 	warned = true;
 	return true;
+}
+
+/*
+ * Exit if the stopped member named with -D has been removed, which its own files need not show.
+ * The leader decides that, or without a leader any member that answers.
+ */
+static void
+require_listed_member(ConnSpec *spec)
+{
+	static Endpoints endpoints;
+	char	   *sql = psprintf("SELECT quorum.is_leader() AS leads, EXISTS (SELECT FROM quorum.members"
+							   " WHERE node_id OPERATOR(pg_catalog.=) %d) AS listed", unconfirmed_id);
+	bool		listed = true;
+
+	unconfirmed_id = 0;
+	endpoints_add(&endpoints, connspec_get_option(spec, "host"), connspec_get_option(spec, "port"));
+	endpoints_connect_and_query_all(&endpoints, spec, sql);
+	for (int i = 0; i < endpoints.count; i++)
+	{
+		const PGresult *row = endpoints.list[i].error == NULL ? endpoints.list[i].results[0] : NULL;
+
+		if (row != NULL && is_true(result_field(row, 0, "leads")))
+		{
+			listed = is_true(result_field(row, 0, "listed"));
+			break;
+		}
+		listed &= row == NULL || is_true(result_field(row, 0, "listed"));
+	}
+	endpoints_disconnect_and_clear(&endpoints);
+	if (listed)
+		return;
+	pg_log_error("data directory \"%s\" no longer belongs to a member of the cluster", spec->directory);
+	pg_log_error_hint("Run the command on a member, or connect to one with -h or --token.");
+	exit(EXIT_UNREACHABLE);
 }
 
 /*
@@ -706,6 +753,8 @@ connspec_create_from_options(const CommonOptions *common, Endpoints *endpoints)
 		!has_explicit_role(spec);
 	connspec_set_option(spec, "target_session_attrs", "any");
 	connspec_set_option(spec, "fallback_application_name", "pg_quorum");
+	if (spec->local_is_down && unconfirmed_id != 0)
+		require_listed_member(spec);
 	if (endpoints != NULL)
 	{
 		const char *hosts = connspec_get_option(spec, connspec_get_option(spec, "host") ? "host" : "hostaddr");

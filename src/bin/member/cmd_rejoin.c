@@ -93,7 +93,7 @@ parse_membership_line(const char *line, void *arg)
 								 stored->ports ? "," : "", port);
 	}
 	else
-		return false;
+		return strncmp(line, "id ", 3) == 0;
 	return true;
 }
 
