@@ -10,6 +10,7 @@
 
 #include "bin/base/config_syntax.h"
 #include "bin/base/file_io.h"
+#include "shared/broadcast_limit.h"
 
 /* The change requested on the command line. */
 typedef struct HbaChange
@@ -341,16 +342,25 @@ append_rule(HbaChange *change, const char *rule)
 	change->rules[change->count++] = rule;
 }
 
+/* Exits if the file has more rules than a cluster can store, before comparing them takes long. */
 static void
 append_rules_from_file(HbaChange *change, const char *path)
 {
 	char	   *text = config_join_continued_lines(read_input_file_or_exit(path));
 	char	   *line;
+	size_t		size = 0;
 
 	while ((line = strsep(&text, "\n")) != NULL)
 	{
-		if (!config_line_is_empty(line))
-			append_rule(change, config_trim(line));
+		if (config_line_is_empty(line))
+			continue;
+		line = config_trim(line);
+		size += strlen(line) + 1;
+		if (size >= PGQ_BROADCAST_PAYLOAD_SIZE)
+			exit(refuse_exit("the rules in \"%s\" exceed the limit of %d bytes",
+							 "Combine rules by networks or groups of roles, or put them into each member's own pg_hba.conf.",
+							 path, PGQ_BROADCAST_PAYLOAD_SIZE));
+		append_rule(change, line);
 	}
 }
 

@@ -6,9 +6,10 @@
  * line matches all of its connections.  A "reject" rule is also reported if an earlier line accepts
  * some of its connections, because the operator would believe that those clients are locked out.
  *
- * Such a "reject" rule cannot be added.  Regular expressions, host names, keywords such as "samenet"
- * and the members of two groups are not compared: they hide a rule completely only if both lines
- * have the same text, and otherwise may hide a part of it.  Runs in backends.
+ * Such a "reject" rule cannot be added, unless it is a last rule for all other clients.  Regular
+ * expressions, host names, keywords such as "samenet" and the members of two groups are not
+ * compared: they hide a rule completely only if both lines have the same text, and otherwise may
+ * hide a part of it.  Runs in backends.
  */
 #include "postgres.h"
 
@@ -166,6 +167,40 @@ compare_lines(const HbaLine *earlier, const HbaLine *later)
 	return Min(Min(types, databases), Min(roles, addresses));
 }
 
+/* Return true if the line's address is "all", 0.0.0.0/0 or ::/0, or if it has none. */
+static bool
+matches_any_address(const HbaLine *line)
+{
+	struct sockaddr_storage zero = {.ss_family = line->addr.ss_family};
+
+	/* Only an empty mask is in the network that it gives to the address zero. */
+	return line->conntype == ctLocal || line->ip_cmp_method == ipCmpAll ||
+		(has_numeric_address(line) && pg_range_sockaddr(&line->mask, &zero, &line->mask));
+}
+
+/*
+ * Return true if the line at "index" is the customary last rule, which rejects everything that the
+ * earlier lines do not accept.  Those are then meant as exceptions.
+ */
+static bool
+rejects_all_others(const List *lines, int index)
+{
+	const HbaLine *rule = list_nth(lines, index);
+	const AuthToken *database = linitial(rule->databases);
+
+	for (int i = index; i < list_length(lines); i++)
+	{
+		const HbaLine *later = list_nth(lines, i);
+
+		if (later->auth_method != uaReject && compare_lines(rule, later) != COVERS_NONE)
+			return false;
+	}
+	return rule->conntype != ctHostNoSSL && rule->conntype != ctHostNoGSS &&
+		(is_keyword(database, "all") || is_keyword(database, "replication")) &&
+		is_keyword(linitial(rule->roles), "all") &&
+		matches_any_address(rule);
+}
+
 /*
  * Return the line among "earlier" that hides the rule, or NULL.  That is the first line that hides
  * it completely.  Otherwise, for a "reject" rule, it is the last line that accepts some of its
@@ -275,9 +310,11 @@ pgq_hba_require_reject_rules_in_force(const List *lines, const char *rules, cons
 	foreach(cell, lines)
 	{
 		const HbaLine *rule = lfirst(cell);
+		Coverage	tolerated;
 
 		if (rule->auth_method != uaReject || !list_member(added, makeString(rule->rawline)))
 			continue;
+		tolerated = rejects_all_others(lines, foreach_current_index(cell)) ? COVERS_SOME : COVERS_NONE;
 		for (int i = 0; i < foreach_current_index(cell); i++)
 		{
 			const HbaLine *line = list_nth(lines, i);
@@ -285,7 +322,7 @@ pgq_hba_require_reject_rules_in_force(const List *lines, const char *rules, cons
 
 			if (line->auth_method == uaReject && coverage == COVERS_ALL)
 				break;
-			if (line->auth_method != uaReject && coverage != COVERS_NONE &&
+			if (line->auth_method != uaReject && coverage > tolerated &&
 				!is_exception(line, rule, rules, added))
 				ereport(ERROR,
 						(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -325,7 +362,8 @@ pgq_get_hidden_hba_rules(PG_FUNCTION_ARGS)
 		bool		completely;
 		const HbaLine *hiding = find_hiding_line(earlier, rule, &completely);
 
-		if (hiding != NULL && pgq_hba_file_has_rule(rule->rawline))
+		if (hiding != NULL && pgq_hba_file_has_rule(rule->rawline) &&
+			(completely || !rejects_all_others(lines, foreach_current_index(cell))))
 		{
 			Datum		values[] = {CStringGetTextDatum(rule->rawline),
 			pgq_valid_text_datum(hiding->rawline), BoolGetDatum(completely)};

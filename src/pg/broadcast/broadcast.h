@@ -15,8 +15,7 @@
 #include "lib/stringinfo.h"
 #include "nodes/pg_list.h"
 
-#define PGQ_BROADCAST_PAYLOAD_SIZE	65536	/* maximum size of the configuration text in one
-											 * record */
+#include "shared/broadcast_limit.h"
 
 /* ---- payload.c ----------------------------------------------------------- */
 
