@@ -131,6 +131,7 @@ my $no_archive = q{SELECT hint FROM quorum.check() WHERE what = 'the cluster doe
 
 recover();
 ok(!-e $ran, 'a standalone copy runs no recovery command of the backup');
+like(log_of(2), qr/ignoring archive_cleanup_command on this copy of a member/, '... and logs that');
 $out = command_or_bail(@init);
 like($out, qr/WARNING: .*$_ is ignored on a member/, "init reports $_")
   for qw(archive_cleanup_command recovery_end_command);

@@ -81,7 +81,16 @@ ignore_recovery_commands(void)
 	if (!pgq_recovery_settings_are_managed() && !pgq_restored_is_standalone_copy(reason))
 		return;
 	for (int i = 0; i < PGQ_IGNORED_COMMANDS; i++)
+	{
+		/* On a member, quorum.check() reports this. */
+		if (pgq_shared->boot_membership != PGQ_MEMBER &&
+			GetConfigOption(pgq_ignored_commands[i], false, false)[0] != '\0')
+			ereport(LOG,
+					(errmsg("quorum: ignoring %s on this copy of a member", pgq_ignored_commands[i]),
+					 errdetail("The command could delete WAL that the backups of the cluster need."),
+					 errhint("To use it, remove pg_quorum from shared_preload_libraries.")));
 		SetConfigOption(pgq_ignored_commands[i], "", PGC_POSTMASTER, PGC_S_OVERRIDE);
+	}
 }
 
 /*
