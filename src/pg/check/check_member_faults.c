@@ -81,8 +81,13 @@ static void
 check_database_files(PgqReportFinding report, const QuorumMemberView *self)
 {
 	PgqInspectionResult result;
+	bool		is_complete = inspect_databases(&result);
 
-	if (!inspect_databases(&result))
+	/* Hundreds of databases take longer than a check should.  Damage is reported once it is found. */
+	if (!is_complete && pgq_inspection_makes_progress())
+		report("ok", NULL, NULL, "the files of the databases on %s are being inspected in the background",
+			   self->member.name);
+	else if (!is_complete)
 		report("warning", "The inspection continues in the background.", "Run the check again later.",
 			   "the files of the databases on %s have not been inspected yet", self->member.name);
 	else if (result.skipped > 0)

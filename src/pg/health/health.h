@@ -163,6 +163,8 @@ extern uint32 pgq_inspection_request_full(void);
 
 extern bool pgq_inspection_is_complete(uint32 ticket);
 
+extern bool pgq_inspection_makes_progress(void);
+
 extern void pgq_inspection_launch_coordinator_if_due(void);
 
 extern bool pgq_inspection_found_damage(void);

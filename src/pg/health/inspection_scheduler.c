@@ -42,6 +42,7 @@
 
 #define REPEAT_INTERVAL_US		UINT64CONST(2000000)	/* between inspections of suspects */
 #define DATABASE_TIMEOUT_US		UINT64CONST(30000000)
+#define PROGRESS_MAX_AGE_US		UINT64CONST(5000000)
 #define WORKER_POLL_MS			2
 
 typedef struct InspectionShared
@@ -50,6 +51,7 @@ typedef struct InspectionShared
 	pg_atomic_uint32 has_suspects;
 	pg_atomic_uint32 full_requested;	/* last ticket issued for a full inspection */
 	pg_atomic_uint32 full_completed;	/* last ticket served */
+	pg_atomic_uint64 progress_at;	/* when a full inspection last got through a database */
 	pg_atomic_uint32 found_damage;	/* 1 if a problem in "result" has is_damage set */
 	pg_atomic_uint32 missing_libraries; /* how many the problems in "result" have */
 
@@ -117,6 +119,15 @@ pgq_inspection_is_complete(uint32 ticket)
 
 	pg_read_barrier();			/* the caller reads the findings next, possibly without a lock */
 	return (int32) (completed - ticket) >= 0;
+}
+
+/* Return true if a full inspection has got through a database in the last seconds. */
+bool
+pgq_inspection_makes_progress(void)
+{
+	uint64		at = pg_atomic_read_u64(&shared->progress_at);
+
+	return at != 0 && pgq_now_mono() < at + PROGRESS_MAX_AGE_US;
 }
 
 /*
@@ -600,6 +611,8 @@ pgq_inspection_main(Datum arg)
 			skipped++;
 			covers_evidence &= !pgq_damage_names_database(NameStr(database->name));
 		}
+		else if (is_full)
+			pg_atomic_write_u64(&shared->progress_at, pgq_now_mono());
 	}
 	pgq_damage_update_after_inspection(had_damage, covers_evidence);
 	if (is_full)
