@@ -76,6 +76,13 @@ ask(1,
 archive_all();
 copy_backup(2);
 mkdir directory(2) . '/barman_wal' or die "mkdir: $!";
+
+# The original cluster may have overridden a value from before its migration, for which no standby will come.
+append_to_file(directory(2) . '/postgresql.conf', "synchronous_standby_names = 'old'\n");
+like(
+	join(' ', command_output('restore', place(2), @restore, '--set=synchronous_standby_names=old')),
+	qr/^1 .*no commit would return/,
+	'restore refuses to wait for a standby');
 my ($rc, $out) = command_output('restore', place(2), @restore);
 is($rc, 0, 'a backup that is followed by nearly empty segments is restored') or diag($out);
 ok(!-e $ran, 'restore runs no recovery command of the backup');

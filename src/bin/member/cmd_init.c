@@ -17,6 +17,7 @@
 #include "bin/host/member_keys.h"
 #include "bin/host/patroni.h"
 #include "shared/libpq_env.h"
+#include "sync_standby_precheck.h"
 
 #define START_SECONDS 300		/* as server_start() waits */
 
@@ -389,6 +390,10 @@ init_running(Setup *setup, const CommonOptions *common)
 	find_directory(setup, conn);
 	if (setup->check_patroni && !patroni_allows_init(conn, setup->server.directory))
 		return EXIT_DEGRADED;
+	if (setup->given != NULL && (setup->server.directory == NULL || !is_member_already(setup)) &&
+		!sync_standby_precheck_server(conn, setup->given,
+									  "Start those standbys, or clear the setting and reload the configuration."))
+		return EXIT_DEGRADED;
 	if (setup->network_count > 0 && setup->server.directory == NULL)
 		return refuse_exit("cannot edit pg_hba.conf, because the server's data directory is not "
 						   "accessible from here",
@@ -462,6 +467,8 @@ init(Setup *setup, CommonOptions *common, bool initdb)
 	{
 		if (setup->server.directory == NULL)
 			return refuse_usage("init", "--initdb needs -D", NULL);
+		if (!sync_standby_precheck_new_server(&given))
+			return EXIT_DEGRADED;
 		/* As initdb does: the environment does not count. */
 		if (common->username == NULL)
 			common->username = pg_strdup(get_user_name_or_exit(progname));
