@@ -1,5 +1,5 @@
 # Test that no unconfirmed commit returns in another extension's background worker (R22), and that an apply worker
-# waits for the quorum with every setting (T16).
+# waits for the quorum with every setting (T16).  Also test a library that chains a signal handler (R23).
 
 use QuorumTest;
 use QuorumPreload;
@@ -40,6 +40,18 @@ Datum launch(PG_FUNCTION_ARGS)
 	strlcpy(worker.bgw_extra, PG_GETARG_CSTRING(0), BGW_EXTRALEN);
 	PG_RETURN_BOOL(RegisterDynamicBackgroundWorker(&worker, NULL));
 }
+static struct sigaction next;
+static void pass_on(int number, siginfo_t *info, void *context) { next.sa_sigaction(number, info, context); }
+PG_FUNCTION_INFO_V1(handler);
+Datum handler(PG_FUNCTION_ARGS)
+{
+	struct sigaction found, own = {.sa_sigaction = pass_on, .sa_flags = SA_SIGINFO};
+
+	sigaction(SIGINT, NULL, &found);
+	if (PG_GETARG_BOOL(0))
+		sigaction(SIGINT, &own, &next);
+	PG_RETURN_INT64((int64) found.sa_handler);
+}
 C
 
 # A long lease keeps the leader in office while its standbys receive nothing.
@@ -51,7 +63,8 @@ CONF
 my $leader = $cluster->leader;
 $leader->safe_psql(
 	'postgres', q{CREATE TABLE t (); SELECT pg_replication_origin_create('provider');
-	CREATE FUNCTION launch(cstring) RETURNS bool LANGUAGE c AS 'applier'});
+	CREATE FUNCTION launch(cstring) RETURNS bool LANGUAGE c AS 'applier';
+	CREATE FUNCTION handler(chain bool) RETURNS int8 LANGUAGE c AS 'applier'});
 
 my $as_apply_worker = q{SELECT pg_replication_origin_session_setup('provider')};
 my $the_worker = q{FROM pg_stat_activity WHERE backend_type = 'applier'};
@@ -96,6 +109,13 @@ sub stop_and_resume_after
 	$leader->stop('immediate', fail_ok => 1);
 	return ((run_command([ 'pg_controldata', $leader->data_dir ]))[0] =~ /cluster state: +(.*)/)[0];
 }
+
+# Like PostGIS, the library puts its handler in front of the one that it finds.  That must never be ours.
+my $session = $cluster->session($leader);
+my $own_handler = $session->ask('SELECT handler(false)');
+is($session->ask('CREATE TABLE u (); SELECT handler(true)'), $own_handler, 'a commit leaves no signal handler behind');
+$session->ask('DROP TABLE u; SET statement_timeout = 100; SELECT pg_sleep(600)', 60);
+like($session->error, qr/statement timeout/, '... so a chained handler cancels a statement');
 
 for my $setting ('synchronous_commit = off', 'quorum.commit = async')
 {

@@ -49,16 +49,14 @@
 /* ---- In a session: holds cancel and terminate back while a commit waits for the quorum ------ */
 
 /*
- * To block them in the kernel would take two calls for each commit, some percent of one on a fast
- * disk.  So a handler of ours stands before that of PostgreSQL: it notes what comes while signals
- * are held, and hands on what comes at any other time.  PostgreSQL's handler gets the signal as the
- * kernel described it (since release 19 it reads who sent it).
+ * A handler of ours replaces the session's handler for the duration of the commit, and notes what
+ * arrives.  At any other time we are not in the way.  Libraries that save, chain or restore signal
+ * handlers, as PostGIS and PL/Java do, therefore never see ours, and cannot call it or drop it.
  *
- * A library that a session loads later may put PostgreSQL's handlers back, as PL/Java does when it
- * has started its JVM.  So now and then a commit looks whether ours is still there.
+ * Blocking the signals would not do: a thread of another library could receive them, and a wait for
+ * a heavyweight lock must still end at once.  The session's handler gets the signal as the kernel
+ * described it (since release 19 PostgreSQL reads who sent it).
  */
-
-#define LOOK_EVERY_US	INT64CONST(1000000)
 
 typedef struct HeldSignal
 {
@@ -71,8 +69,6 @@ typedef struct HeldSignal
 
 static HeldSignal cancel = {.number = SIGINT};
 static HeldSignal terminate = {.number = SIGTERM};
-static volatile sig_atomic_t holding = 0;
-static TimestampTz looked_at = 0;
 
 static void
 hand_on(HeldSignal *signal, siginfo_t *info, void *context)
@@ -89,7 +85,7 @@ on_signal(int number, siginfo_t *info, void *context)
 	HeldSignal *signal = number == SIGTERM ? &terminate : &cancel;
 
 	/* A wait for a heavyweight lock precedes the commit record, and may still be canceled. */
-	if (!holding || MyProc->waitStatus == PROC_WAIT_STATUS_WAITING)
+	if (MyProc->waitStatus == PROC_WAIT_STATUS_WAITING)
 	{
 		hand_on(signal, info, context);
 		return;
@@ -102,35 +98,20 @@ on_signal(int number, siginfo_t *info, void *context)
 
 /* A session without a handler of its own for it keeps what the kernel does then. */
 static void
-stand_before(HeldSignal *signal)
+replace_handler(HeldSignal *signal)
 {
-	struct sigaction there;
-	struct sigaction ours;
+	struct sigaction ours = {.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO | SA_RESTART | SA_ONSTACK};
 
-	if (sigaction(signal->number, NULL, &there) != 0 ||
-		((there.sa_flags & SA_SIGINFO) != 0 && there.sa_sigaction == on_signal) ||
-		((there.sa_flags & SA_SIGINFO) == 0 &&
-		 (there.sa_handler == SIG_IGN || there.sa_handler == SIG_DFL)))
-		return;
-	signal->real = there;
-	ours = there;
-	ours.sa_flags |= SA_SIGINFO;
-	ours.sa_sigaction = on_signal;
-	(void) sigaction(signal->number, &ours, NULL);
+	(void) sigaction(signal->number, &ours, &signal->real);
+	if (signal->real.sa_handler == SIG_IGN || signal->real.sa_handler == SIG_DFL)
+		(void) sigaction(signal->number, &signal->real, NULL);
 }
 
 static void
 pgq_held_signals_begin(void)
 {
-	TimestampTz now = GetCurrentTransactionStartTimestamp();
-
-	if (looked_at == 0 || now < looked_at || now - looked_at > LOOK_EVERY_US)
-	{
-		stand_before(&cancel);
-		stand_before(&terminate);
-		looked_at = now;
-	}
-	holding = 1;
+	replace_handler(&cancel);
+	replace_handler(&terminate);
 }
 
 /* Likewise, but what comes next is held back again.  Also from a handler of another signal. */
@@ -152,7 +133,8 @@ pgq_held_signals_deliver(void)
 static void
 pgq_held_signals_end(void)
 {
-	holding = 0;
+	(void) sigaction(cancel.number, &cancel.real, NULL);
+	(void) sigaction(terminate.number, &terminate.real, NULL);
 	pgq_held_signals_deliver();
 }
 
@@ -273,8 +255,10 @@ hold_signals(void)
 	if (watch_timeout == MAX_TIMEOUTS)
 		watch_timeout = RegisterTimeout(USER_TIMEOUT, watch_commit);
 
+	/* A second replacement would save our own handler as the session's. */
+	if (!commit_wait.shielded)
+		pgq_held_signals_begin();
 	commit_wait.shielded = true;
-	pgq_held_signals_begin();
 
 	/* what came just before would end that wait; here it can still end the transaction */
 	CHECK_FOR_INTERRUPTS();
