@@ -2,6 +2,7 @@
 # own recovery of the last backup reaches the last archived commit.  Also test which backups the cluster knows of.
 
 use QuorumTest;
+use File::Copy;
 use QuorumAlerts;
 use QuorumArchive;
 use QuorumHttp;
@@ -39,7 +40,7 @@ local $ENV{LD_PRELOAD} = $clock;
 my $archive = QuorumArchive->new;
 my $cluster = QuorumCluster->new('read_back', nodes => 3, initdb => $archive->initdb, conf => $archive->conf . <<"END");
 archive_command = 'test -e ../drops || if test -d ../local; then cp %p ../local/new && mv ../local/new ../local/%f; else $archive->{command} %p %f; fi'
-quorum.restore_command = 'test -e ../hangs && echo \$\$ >../hung && exec sleep 600; if test -d ../local; then cp ../local/%f %p; else cp $archive->{files}/%f %p; fi'
+quorum.restore_command = 'echo %f \$WALG_DOWNLOAD_CONCURRENCY >>../asked; test -e ../hangs && echo \$\$ >../hung && exec sleep 600; if test -d ../local; then cp ../local/%f %p; else cp $archive->{files}/%f %p; fi'
 END
 my ($first, $second, $third) = $cluster->nodes;
 my ($rows, $backups, $backup_source) = (0, 0);
@@ -47,6 +48,8 @@ my ($rows, $backups, $backup_source) = (0, 0);
 sub beside { my ($node, $name) = @_; return $node->data_dir . "/../$name" }
 sub reason { my ($node) = @_; return $cluster->on($node, 'SELECT reason FROM quorum.status') }
 sub metrics { my ($node) = @_; return (http_get($node, '/metrics'))[1] }
+
+sub asked { my ($node) = @_; return split /\n/, slurp_file(beside($node, 'asked')) }
 
 sub output_of
 {
@@ -124,12 +127,12 @@ sub is_restorable
 # The second half.
 sub is_reported
 {
-	my ($what, $node, $file, $advice) = @_;
+	my ($what, $node, $file) = @_;
 
-	$cluster->wait_until("$what: it is reported", sub { reason($node) =~ /^cannot read archived file $file: $advice/ });
+	$cluster->wait_until("$what: it is reported", sub { reason($node) =~ /^cannot read archived file $file: / });
 	like(
 		output_of('check', $node),
-		qr/^FAIL $node->{quorum_name}: this member cannot read "$file" from the WAL archive - .*$advice/mi,
+		qr/^FAIL $node->{quorum_name}: this member cannot read "$file" from the WAL archive - .*new base backup/m,
 		"$what: check names the member, the file and the remedy");
 	return;
 }
@@ -183,11 +186,30 @@ sub set_max_age
 }
 set_max_age('1s');
 $cluster->wait_until('check warns of an old backup',
-	sub { findings($first) =~ /^warning: the last base backup is older/m });
+	sub { findings($first) =~ /^warning: the last base backup ended more than/m });
 set_max_age(0);
 $cluster->wait_until('... unless that is turned off',
 	sub { findings($first) !~ /warning/ && metrics($first) !~ /backup_age/ });
 set_max_age('1d');
+
+# ---- an idle cluster downloads no segment, also if its small file expires --------------------------
+
+is((asked($first))[-1] =~ s/^\S+ //r, '1', 'WAL-G would not prefetch');
+for my $round ('a regular test', 'another one')
+{
+	truncate beside($_, 'asked'), 0 for $cluster->nodes;
+	$cluster->wait_until(
+		$round,
+		sub {
+			$_->reload, findings($_) for $cluster->nodes;
+			return !grep { !grep { /history/ } asked($_) } $cluster->nodes;
+		});
+}
+is(join(' ', grep { !/\.history/ } map { asked($_) } $cluster->nodes), '', 'checks and reloads download no segment');
+my ($small) = (asked($first))[-1] =~ /(\S+)/;
+unlink "$archive->{files}/$small" or die "$small: $!";
+$cluster->wait_until('an expired history file is archived again', sub { $archive->has($small) });
+unlike(join('', map { $cluster->log_since($_) } $cluster->nodes), qr/from the WAL archive/, '... without an alarm');
 
 # ---- a member with an unmounted archive leads, and WAL is recycled -----------------------------
 
@@ -209,8 +231,8 @@ $cluster->let_lead($second);
 my $astray = archived_row();
 remove_all_wal_possible();
 ok(-e beside($second, "local/$astray") && !$archive->has($astray), 'the leader archives to its own disk');
-is_reported('an unmounted archive', $second, '[0-9A-F]{24}', 'repair this host');
-is_reported('its history file', $third, '[0-9A-F]{8}\.history', 'repair the leader');
+is_reported('an unmounted archive', $second, '[0-9A-F]{24}');
+is_reported('its history file', $third, '[0-9A-F]{8}\.history');
 my $problem = qr/$second->{quorum_name} cannot read archived file [0-9A-F]{24}/;
 like(output_of('status', $first), qr/\A healthy: .*^ ! $problem/ms, '... and so does status, of a healthy cluster');
 $cluster->wait_until('... and the history',
@@ -221,13 +243,22 @@ ok(fires('QuorumArchiveIncomplete', { second => metrics($second) }), '... whose 
 is($cluster->on($second, q{SELECT quorum.health() || ' ' || quorum.is_leader()}),
 	'healthy true', 'it causes no failover');
 $cluster->wait_until(
-	'the leader has recycled that WAL',
+	'no member retains that WAL',
 	sub {
 		remove_all_wal_possible();
-		return !-e $second->data_dir . "/pg_wal/$astray";
+		return !grep { -e $_->data_dir . "/pg_wal/$astray" } $cluster->nodes;
 	});
 rename beside($second, 'local'), beside($second, 'unmounted') or die "rename: $!";
-is_restorable('the archive is mounted again');
+$cluster->wait_until('the history file is archived again', sub { reason($third) eq '' });
+is_reported('the gap remains', $second, '[0-9A-F]{24}');
+copy($_, $archive->{files}) for glob beside($second, 'unmounted/0*[0-9A-F]');
+archived_row();
+is_restorable('the missing files are copied to the archive');
+rename beside($second, 'unmounted'), beside($second, 'local') or die "rename: $!";
+archived_row();
+is_reported('it is unmounted again, and has the history file', $second, '[0-9A-F]{24}');
+rename beside($second, 'local'), beside($second, 'unmounted') or die "rename: $!";
+back_up($second);
 
 # ---- such a member leads only briefly ------------------------------------------------------------
 
@@ -241,36 +272,43 @@ unlike(
 $cluster->let_lead($first);
 rename beside($third, 'local'), beside($third, 'unmounted') or die "rename: $!";
 archived_row();
-is_restorable('the next leader has the right archive');
+is_reported('the next leader has the right archive', $first, '[0-9A-F]{24}');
+back_up($first);
 
-# ---- the command drops files within one timeline, and reports success ------------------------------
+# ---- the command drops a file within one timeline, and reports success; the file appears damaged ---
 
 append_to_file(beside($first, 'drops'), '');
-my @dropped = map { archived_row() } 1 .. 3;
+my $dropped = archived_row();
 unlink beside($first, 'drops');
-archived_row();
-my ($history) = glob "$archive->{files}/" . substr($dropped[0], 0, 8) . '.history';
-unlink $history or die "$history: $!";
-$cluster->wait_until('a deleted history file is archived again', sub { -e $history });
-is_restorable('dropped segments');
+is_reported('a dropped segment', $first, $dropped);
+append_to_file("$archive->{files}/$dropped", 'x' x 100_000);
+truncate beside($first, 'asked'), 0;
+findings($first) for 1 .. 20;
+cmp_ok(scalar(grep { /$dropped/ } asked($first)), '<', 5, 'checks do not download a damaged segment each time');
+ok($archive->has(archived_row()), '... and later WAL is archived');
+back_up($first);
 
 # ---- a standby's command hangs -----------------------------------------------------------------
 
 append_to_file(beside($third, 'hangs'), '');
 my $hung = $cluster->wait_until('the command hangs',
 	sub { -e beside($third, 'hung') && slurp_file(beside($third, 'hung')) =~ /(\d+)\n/ && $1 });
-is_reported('a hanging command', $third, '[0-9A-F]{24}', 'repair this host');
+is_reported('a hanging command', $third, '\S+');
 ok(!kill(0, $hung), '... and the command was ended');
 is(reason($first) . reason($second), '', '... the other members report nothing');
 unlink beside($third, 'hangs');
+$cluster->wait_until('the repair is noticed', sub { reason($third) eq '' });
+mkdir beside($third, 'local') or die "mkdir: $!";
+is_reported('a standby without access', $third, '[0-9A-F]{24}');
+rmdir beside($third, 'local') or die "rmdir: $!";
+unlike(findings($third), qr/cannot read/, '... and the first check after the repair passes');
 
 # ---- a job damages or removes WAL that the backup needs ---------------------------------------------
 
 my ($start) = slurp_file($backup_source->backup_dir . "/backup$backups/backup_label") =~ /\(file (\w{24})\)/;
 truncate "$archive->{files}/$start", 8192 or die "$start: $!";
-is_reported('a truncated segment', $second, $start, 'take a new base backup');
-unlink "$archive->{files}/$start";
-$cluster->wait_until('the leader reports it too', sub { reason($first) =~ /$start: take a new base backup/ });
+$second->restart;    # otherwise the next day's test would find it
+is_reported('a truncated segment', $second, $start);
 back_up($first);
 is_restorable('a new backup');
 

@@ -130,7 +130,7 @@ END
 my @archives = (
 	[ copy => ['cp'], \&plain_copy ],
 	[ pgbackrest => ['pgbackrest'], \&pgbackrest ],
-	[ asynchronous => ['pgbackrest'], sub { pgbackrest($_[0], 'archive-async=y', 'archive-get-queue-max=4MB') } ],
+	[ asynchronous => ['pgbackrest'], sub { pgbackrest($_[0], 'archive-async=y') } ],
 	[ minio => [qw(pgbackrest minio curl openssl)], \&pgbackrest_on_minio ],
 	[ barman => ['barman'], \&barman ]);
 
@@ -158,6 +158,21 @@ sub change_leader
 			sub { leader() != $old || command_output('switchover', '-D', directory($old)) && 0 });
 	}
 	return wait_for_standbys();
+}
+
+# Have the leader archive 60 segments at a steady rate, and return how often that has failed.
+sub failures_under_steady_load
+{
+	my $leader = leader();
+	my $failed = 'SELECT failed_count FROM pg_stat_archiver';
+	my $before = ask($leader, $failed);
+	my $segment;
+
+	$segment = ask($leader, 'INSERT INTO t SELECT 0 FROM pg_sleep(0.1); SELECT pg_walfile_name(pg_switch_wal() - 1)')
+	  for 1 .. 60;
+	wait_until('all is archived',
+		sub { ask($leader, "SELECT last_archived_wal >= '$segment' FROM pg_stat_archiver") eq 't' });
+	return ask($leader, $failed) - $before;
 }
 
 sub findings
@@ -190,7 +205,7 @@ for my $archive (grep { !$ENV{ARCHIVES} || $ENV{ARCHIVES} =~ /\b$_->[0]\b/ } @ar
 	my ($name, $programs, $prepare) = @{$archive};
 	SKIP:
 	{
-		skip "$name: not all of @{$programs} are installed", 2 if grep { !is_installed($_) } @{$programs};
+		skip "$name: not all of @{$programs} are installed", 4 if grep { !is_installed($_) } @{$programs};
 		mkdir "$base/$name" or die "mkdir: $!";
 		my ($push, $get, $back_up) = $prepare->("$base/$name");
 		my @set = ('settings', '-D', directory(1), '--yes');
@@ -201,6 +216,8 @@ for my $archive (grep { !$ENV{ARCHIVES} || $ENV{ARCHIVES} =~ /\b$_->[0]\b/ } @ar
 		$back_up->(leader());
 		command_or_bail(@set, "quorum.restore_command=$get");
 		my @log_sizes = map { length file_of($_, 'server.log') } 1 .. 3;
+		is(failures_under_steady_load(), 0, "$name: no archive_command fails beside the verification");
+		ok(!-e directory(leader()) . '.spool/archive/main/in', '... and nothing is prefetched');
 		for my $change (1 .. $CHANGES)
 		{
 			change_leader($change);

@@ -29,12 +29,36 @@
 #include "worker/worker.h"
 
 #define MAX_UNARCHIVED_AGE_S	3600
+#define RETRY_WAIT_US			UINT64CONST(5000000)
 
 static const char *disk_full_forecast_text(bool fails);
 static bool check_archiver_failure(PgqReportFinding report);
 static void check_archive_gap(PgqReportFinding report, const PgqArchiveProgress *archived);
 static void check_backup_age(PgqReportFinding report, const PgqArchiveProgress *archived);
 static bool check_stale_open_segment(PgqReportFinding report);
+
+/*
+ * Return the result of the archive's verification.  A failed one is first repeated, so that a
+ * repair shows at once.  The checks for the HTTP port are too frequent for that.
+ */
+static PgqArchiveReadResult
+get_read_result_after_retry(void)
+{
+	PgqArchiveReadResult read = pgq_archive_get_read_result();
+	uint64		until = pgq_now_mono() + RETRY_WAIT_US;
+	uint32		request;
+
+	if (read.state != PGQ_ARCHIVE_UNREADABLE || MyBackendType != B_BACKEND)
+		return read;
+	request = pg_atomic_add_fetch_u32(&pgq_shared->archive_test_requests, 1);
+	pgq_archive_wake_worker();
+	for (; read.requests < request && pgq_now_mono() < until; read = pgq_archive_get_read_result())
+	{
+		CHECK_FOR_INTERRUPTS();
+		pg_usleep(20 * 1000);
+	}
+	return read;
+}
 
 /*
  * Report the findings of the topic "archive": gaps, unreadable files, the age of the last backup,
@@ -45,23 +69,19 @@ void
 pgq_check_archive(PgqReportFinding report)
 {
 	PgqArchiveProgress archived;
-	PgqArchiveReadResult read = pgq_archive_get_read_result();
+	PgqArchiveReadResult read = get_read_result_after_retry();
 	char		detail[QUORUM_REASON_SIZE];
 	XLogRecPtr	end = RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) : GetFlushRecPtr(NULL);
 	int64		behind;
 
 	if (!XLogArchivingActive())
 		return;
-
-	/* The checks for the HTTP port are too frequent to download WAL for each of them. */
-	if (MyBackendType == B_BACKEND)
-		pg_atomic_write_u32(&pgq_shared->archive_test_requested, 1);
 	pgq_archive_get_progress(&archived);
 	check_archive_gap(report, &archived);
 	check_backup_age(report, &archived);
-	if (read.state >= PGQ_ARCHIVE_UNREADABLE)
+	if (read.state == PGQ_ARCHIVE_UNREADABLE)
 		report("error", "A restore would end before this file. The server log has the output of quorum.restore_command.",
-			   pgq_archive_advice[read.state].hint, "this member cannot read \"%s\" from the WAL archive", read.file);
+			   PGQ_ARCHIVE_READ_HINT, "this member cannot read \"%s\" from the WAL archive", read.file);
 	if (RecoveryInProgress() && !pgq_shared->is_delayed && archived.command_hash != 0 &&
 		archived.command_hash != pgq_archive_command_hash())
 		report("warning", "After a leader change, WAL would go to another archive, and "
@@ -191,8 +211,9 @@ check_backup_age(PgqReportFinding report, const PgqArchiveProgress *archived)
 	if (age < 0)
 		report("warning", "WAL alone cannot be restored.", hint, "the cluster knows of no base backup");
 	else if (age > pgq_backup_max_age)
-		report("warning", psprintf("It ended at %s.", timestamptz_to_str(archived->backup.ended_at)), hint,
-			   "the last base backup is older than quorum.backup_max_age");
+		report("warning", psprintf("It ended at %s. The server cannot tell whether its copy has succeeded.",
+								   timestamptz_to_str(archived->backup.ended_at)), hint,
+			   "the last base backup ended more than quorum.backup_max_age ago");
 }
 
 /*

@@ -317,9 +317,9 @@ describe_unreadable_archive(QuorumReason *reason)
 {
 	PgqArchiveReadResult read = pgq_archive_get_read_result();
 
-	if (read.state >= PGQ_ARCHIVE_UNREADABLE)
-		pgq_reason_set(reason, PGQ_PROBLEM_ARCHIVE_READ, PGQ_ARCHIVE_READ_TEXT " %s: %s", read.file,
-					   pgq_archive_advice[read.state].remedy);
+	if (read.state == PGQ_ARCHIVE_UNREADABLE)
+		pgq_reason_set(reason, PGQ_PROBLEM_ARCHIVE_READ,
+					   PGQ_ARCHIVE_READ_TEXT " %s: repair the archive, or take a new base backup", read.file);
 }
 
 /* Write why this standby cannot stream from its leader. */

@@ -249,8 +249,7 @@ has_space_to_retain_wal(const PgqArchiveProgress *archived)
 
 /*
  * Return the LSN from which this standby must retain WAL because it is possibly not archived yet,
- * or PG_UINT64_MAX if it need not retain any.  That includes WAL which the leader has yet to read
- * back from the archive (rule B5).
+ * or PG_UINT64_MAX if it need not retain any.
  *
  * Nothing is retained in these cases:
  * - The leader does not report its archiving progress, because it does not archive.  We would never
@@ -275,9 +274,7 @@ pgq_archive_keep_lsn_for_unarchived_wal(void)
 		GetXLogReplayRecPtr(NULL) > archived.record_lsn + max_silence_bytes ||
 		!has_space_to_retain_wal(&archived))
 		return PG_UINT64_MAX;
-	if (archived.unread_lsn == InvalidXLogRecPtr)
-		return archived.lsn;
-	return Min(archived.unread_lsn, archived.lsn);
+	return archived.lsn;
 }
 
 /*

@@ -46,6 +46,9 @@ static size_t ancestor_history_length(const char *text, TimeLineID tli);
 
 #define TRIMMED_HISTORY_TEXT	"# pg_quorum: the newest history file has these lines, too\n"
 
+/* PostgreSQL never reads a history of timeline 1.  We archive one to have a small file to read. */
+#define FIRST_HISTORY_TEXT		"# pg_quorum: timeline 1 has no parent\n"
+
 static TimeLineID oldest_timeline_with_wal(void);
 static TimeLineID last_archived_history_tli(void);
 static void trim_history_file(const char *name);
@@ -69,6 +72,8 @@ pgq_archive_rewrite_history_file_if_needed(TimeLineID tli, TimeLineID leader_tli
 	bool		prepared = text != NULL && pgq_timeline_parse(&history, leader_tli, text, length);
 
 	TLHistoryFilePath(path, tli);
+	if (leader_tli == 1)
+		prepared = pgq_file_try_replace(path, FIRST_HISTORY_TEXT, strlen(FIRST_HISTORY_TEXT));
 	if (prepared && tli != leader_tli)
 	{
 		if (pgq_timeline_has(&history, tli))

@@ -186,6 +186,10 @@ pgq_archive_watch_main(Datum arg)
 	pgq_shared->archive_latch = MyLatch;
 	pgq_bgworker_handle_signals(SignalHandlerForShutdownRequest);
 
+	/* No prefetching: it costs downloads, and in pgBackRest a lock that its archiving needs. */
+	(void) setenv("PGBACKREST_ARCHIVE_ASYNC", "n", 1);
+	(void) setenv("WALG_DOWNLOAD_CONCURRENCY", "1", 1);
+
 	while (!ShutdownRequestPending)
 	{
 		bool		awaits_gate = false;
@@ -370,38 +374,13 @@ is_in_hole(XLogRecPtr lsn)
 	return watch.archived.hole_from <= lsn && lsn < watch.archived.hole_to;
 }
 
-/*
- * Queue a segment for archiving, and first fetch it from another member if it is not in pg_wal.
- * Returns false if no member has it.
- */
-static bool
-queue_segment(const char *name)
-{
-	if (!wal_file_exists(name) && !pgq_fetch_wal_segment_from_any_member(name, "the archive"))
-		return false;
-	pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_READY);
-	return true;
-}
-
 /* Have the history files from timeline tli on archived again.  The archive may have some. */
-static void
-resend_history_files(TimeLineID tli)
+void
+pgq_archive_watch_resend_history_files(TimeLineID tli)
 {
 	watch.archived.histories_tli = tli - 1;
 	watch.pending_history_tli = 0;
 	watch.resending = true;
-}
-
-/*
- * Archive a segment or history file of timeline tli again.  Returns false if no member has it.
- */
-bool
-pgq_archive_watch_resend(const char *name, TimeLineID tli)
-{
-	if (!IsTLHistoryFileName(name))
-		return queue_segment(name);
-	resend_history_files(tli);
-	return true;
 }
 
 /*
@@ -425,8 +404,8 @@ repair_hole_segment(XLogRecPtr begin, uint64 *fetch_failed_at)
 		(now < watch.repair_progress_at + HOLE_RETENTION_US ? FETCH_FAST_INTERVAL_US :
 		 FETCH_SLOW_INTERVAL_US))
 	{
-		if (queue_segment(name))
-			mark = PGQ_ARCHIVE_STATUS_READY;
+		if (wal_file_exists(name) || pgq_fetch_wal_segment_from_any_member(name, "the archive"))
+			pgq_archive_set_file_status(name, mark = PGQ_ARCHIVE_STATUS_READY);
 		else
 			*fetch_failed_at = now;
 	}
@@ -512,7 +491,7 @@ handle_archive_command_change(void)
 		watch.archived.backup = (PgqBaseBackup) {0};
 	watch.archived.command_hash = archive;
 	if (had_archive && watch.archived.histories_tli >= watch.tli)
-		resend_history_files(watch.tli);
+		pgq_archive_watch_resend_history_files(watch.tli);
 	return true;
 }
 
@@ -587,7 +566,7 @@ archive_history_files(void)
 	}
 	for (TimeLineID next = watch.pending_history_tli != 0 ? watch.pending_history_tli - 1 :
 		 watch.tli;
-		 next > Max(watch.archived.histories_tli, 1); next--)
+		 next > Max(watch.archived.histories_tli, watch.tli > 1 ? 1 : 0); next--)
 	{
 		if (queue_history_file(next))
 			return false;

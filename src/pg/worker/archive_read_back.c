@@ -3,13 +3,14 @@
  *	  Test with quorum.restore_command that the archive has what a restore needs (rule B5).
  *
  * An archive command can succeed without storing the file where a restore will look for it.  Every
- * voter therefore fetches the first segment of the last base backup, the later history files, and
- * the newest segment that a leader has read back.
+ * voter therefore fetches the first segment of the last base backup, and the newest segment that a
+ * leader has read back.  Downloads cost money, so it does that once a day.  In between, the small
+ * history files show that it still reaches the same archive.
  *
- * The leader also reads each new segment once, but only after the previous one.  An unmounted
- * directory has all that this leader has stored in it, and only an older file shows that it is the
- * wrong place.  The standbys retain the WAL that no leader has read back, so the leader can archive
- * a missing file again once it reaches the right archive.
+ * The leader also reads each new segment once, but only after those files.  An unmounted directory
+ * has all that this leader has stored in it, and only an older file shows that it is the wrong
+ * place.  A missing segment is not archived again: the archive might reject the second copy, and
+ * the archiver would then never get to new WAL.
  *
  * Runs in the archive worker, which continues its other work while it waits for the command.  The
  * result is published under archive_mutex.  It is only reported, and no election depends on it.
@@ -17,14 +18,15 @@
 #include "postgres.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
+#include "common/hashfn.h"
 #include "postmaster/interrupt.h"
 #include "storage/fd.h"
-#include "utils/timestamp.h"
 
 #include "base/guc.h"
 #include "core/quorum_lag.h"
@@ -38,10 +40,10 @@
 #define OLDEST_NEEDED	"000000000000000000000000"	/* for %r: the command may remove no file */
 
 #define SECOND_US			UINT64CONST(1000000)
-#define FULL_TEST_US		(180 * SECOND_US)	/* a fault must be reported within five minutes */
+#define DAY_US				(86400 * SECOND_US)
+#define INTERVAL_US			(120 * SECOND_US)	/* a fault must be reported within five minutes */
 #define PAUSE_US			(2 * SECOND_US)	/* after a test that has passed */
 #define RETRY_MAX_US		(15 * SECOND_US)
-#define RESEND_AFTER_US		(30 * SECOND_US)	/* an archive may show a new file with a delay */
 #define LASTING_US			(60 * SECOND_US)	/* also the time limit for fetching one file */
 #define MAX_LAG_US			(30 * SECOND_US)	/* a standby with more may miss a newer backup */
 
@@ -51,33 +53,25 @@ static struct
 	PgqTimelines history;
 	uint64		fetch_began_at;
 	bool		aborted;		/* the command has hung, or the server shuts down */
-	bool		has_read;		/* at least one file could be read */
-	bool		found_wrong_contents;
-	bool		has_resent;		/* a missing file is being archived again */
-	char		failed_file[MAXFNAMELEN];	/* the first that could not be read */
+	char		failed_file[MAXFNAMELEN];	/* the test ends at the first failure */
 }			test;
 
-/* The last test that included the backup's files. */
+/* What earlier tests have found.  It is forgotten daily, and when the commands change. */
 static struct
 {
-	uint64		began_at;
-	TimestampTz reloaded_at;
-	TimeLineID	tli;			/* the newest history file at that time */
-}			full_test;
-
-/* What the operator can do about each kind of lasting failure. */
-const PgqArchiveAdvice pgq_archive_advice[] = {
-	[PGQ_ARCHIVE_UNREADABLE] = {"repair this host's access to the archive",
-		"Repair this host's access to the archive; missing WAL is then archived again. "
-	"If all standbys report this, check the leader's archive too, and take a new base backup."},
-	[PGQ_ARCHIVE_LACKS_HISTORY] = {"repair the leader's access to the archive",
-	"Repair the leader's access to the archive, or switch over; the file is then archived again."},
-	[PGQ_ARCHIVE_LACKS_FILE] = {"take a new base backup",
-	"Make sure that all members use the same archive, and that no job removes files too early. Then take a new base backup."},
-};
+	uint64		expires_at;
+	uint32		source;			/* hash of the commands, and of the timeline on a leader */
+	bool		has_backup_segment;
+	bool		has_newest_segment;
+	uint64		history_missing_since;	/* 0 if the history files could be read */
+	bool		doubted_segments;	/* they were read again because of a missing history file */
+	bool		has_resent_history;
+	char		damaged_segment[MAXFNAMELEN];	/* was downloaded in vain */
+	uint64		damaged_retry_at;
+}			known;
 
 static PgqArchiveReadResult result;
-static uint64 failing_since = 0;	/* 0 if result.file has been read since, or is empty */
+static uint64 failing_since = 0;	/* 0 if the last test has passed or made progress */
 
 static bool
 wait_for_command(int ms)
@@ -109,92 +103,122 @@ has_right_contents(const char *name, TimeLineID tli)
 }
 
 /*
- * Fetch and validate one file of timeline tli, and return true if it is sound.  With may_resend, a
- * missing file is archived again: at once if an earlier leader was responsible for it.  One with
- * other contents is not, because the archive would reject it, and that blocks all later files.
+ * Fetch and validate one file of timeline tli, and return true if it is sound.  A segment whose
+ * failed attempts download data is fetched at doubling intervals.
  */
 static bool
-read_file(const char *name, TimeLineID tli, bool may_resend)
+read_file(const char *name, TimeLineID tli)
 {
-	bool		fetched;
-	bool		valid;
+	uint64		now = test.fetch_began_at = pgq_now_mono();
+	struct stat st;
+	bool		valid = (strcmp(name, known.damaged_segment) != 0 || now >= known.damaged_retry_at) &&
+		pgq_archive_run_restore_command(name, FETCHED_FILE, OLDEST_NEEDED, wait_for_command) &&
+		has_right_contents(name, tli);
 
-	if (test.aborted)
-		return false;
-	test.fetch_began_at = pgq_now_mono();
-	fetched = pgq_archive_run_restore_command(name, FETCHED_FILE, OLDEST_NEEDED, wait_for_command);
-	valid = fetched && has_right_contents(name, tli);
-	(void) unlink(FETCHED_FILE);
-	test.has_read |= fetched;
-	test.found_wrong_contents |= fetched && !valid;
-	if (valid && strcmp(name, result.file) == 0 && test.failed_file[0] == '\0')
+	if (valid && strcmp(name, result.file) == 0 && result.state != PGQ_ARCHIVE_UNREADABLE)
 		failing_since = 0;
-
-	/* An archive that has shown the file late may reject the second copy. */
-	if (valid && may_resend && !IsTLHistoryFileName(name) &&
-		pgq_archive_get_file_status(name) == PGQ_ARCHIVE_STATUS_READY)
-		pgq_archive_set_file_status(name, PGQ_ARCHIVE_STATUS_DONE);
-	if (valid)
-		return true;
-	if (test.failed_file[0] == '\0')
-		strlcpy(test.failed_file, name, sizeof(test.failed_file));
-	if (failing_since == 0)
-		failing_since = test.fetch_began_at;
-	test.has_resent = may_resend && !fetched && test.has_read && !test.aborted &&
-		(tli < GetWALInsertionTimeLine() || pgq_now_mono() >= failing_since + RESEND_AFTER_US) &&
-		pgq_archive_watch_resend(name, tli);
-	return false;
+	if (!valid && failing_since == 0)
+		failing_since = now;
+	if (!valid && IsXLogFileName(name) && stat(FETCHED_FILE, &st) == 0 && st.st_size > XLOG_BLCKSZ)
+	{
+		strlcpy(known.damaged_segment, name, sizeof(known.damaged_segment));
+		known.damaged_retry_at = pgq_now_mono() + (now - failing_since);
+	}
+	(void) unlink(FETCHED_FILE);
+	strlcpy(test.failed_file, valid ? "" : name, sizeof(test.failed_file));
+	return valid;
 }
 
 /* Like read_file(), for the complete segment that contains "lsn". */
 static bool
-read_segment(XLogRecPtr lsn, bool may_resend)
+read_segment(XLogRecPtr lsn)
 {
 	XLogSegNo	segno = lsn / wal_segment_size;
 	TimeLineID	tli = pgq_timeline_of(&test.history, (segno + 1) * wal_segment_size);
 	char		name[MAXFNAMELEN];
 
 	XLogFileName(name, tli, segno, wal_segment_size);
-	return read_file(name, tli, may_resend);
+	return read_file(name, tli);
+}
+
+/* Read the segment that contains "lsn" unless that is invalid or *is_known.  False on failure. */
+static bool
+read_segment_once(XLogRecPtr lsn, bool *is_known)
+{
+	if (lsn == InvalidXLogRecPtr || *is_known)
+		return true;
+	*is_known = read_segment(lsn);
+	return *is_known;
 }
 
 /*
- * Read what a restore needs of the WAL that is known to be in the archive.  "newest" is the end of
- * the newest such segment, or invalid.  A test that is not full needs no older file.  Neither does
- * one whose backup is so old that it may have expired.  Returns true if this is the right archive,
- * and it has the history files.
+ * Return true if this is the right archive, and it has the history files that a restore needs.
+ * "newest" lies in the newest segment that was read back, or is invalid.  A backup does not count
+ * if it is so old that it may have expired.
+ *
+ * The current history file proves access even if no restore needs it, and may then have expired.
+ * If a history file stays missing although the segments can be read, the leader archives it again,
+ * once, and a standby reports only a needed one.  The leader does not wait if it has never archived
+ * the current file, as on timeline 1.
  */
 static bool
 read_known_files(const PgqArchiveProgress *archived, XLogRecPtr newest, bool is_leader,
 				 bool is_full)
 {
+	static TimeLineID seen_tli = 0;	/* the newest history file that could be read */
+	static bool is_stray = false;	/* this leader may have stored it in a wrong place too */
 	int64		age = pgq_last_backup_age(archived->backup);
-	XLogRecPtr	from = newest;	/* the later timelines need history files */
-	bool		sound = true;
+	XLogRecPtr	backup = age >= 0 && age <= pgq_backup_max_age ? archived->backup.lsn : 0;
+	XLogRecPtr	from = backup != InvalidXLogRecPtr ? backup : newest;
+	TimeLineID	current = archived->settled_tli;
+	TimeLineID	needed = (from != 0 ? pgq_timeline_of(&test.history, from + 1) : current) + 1;
+	TimeLineID	tli = is_full ? Min(needed, current) : current;
+	char		name[MAXFNAMELEN];
 
-	if ((is_full || newest == InvalidXLogRecPtr) && age >= 0 && age <= pgq_backup_max_age)
-	{
-		from = archived->backup.lsn + 1;
-		sound = archived->backup.lsn >= archived->lsn || read_segment(archived->backup.lsn, false);
-	}
-	if (newest != InvalidXLogRecPtr)
-		sound = read_segment(newest - 1, false);
-	if (from == InvalidXLogRecPtr)
-		return true;
-	for (TimeLineID tli = pgq_timeline_of(&test.history, from) + 1;
-		 sound && tli <= archived->histories_tli; tli++)
-	{
-		char		name[MAXFNAMELEN];
-
+	if (is_leader && is_stray && failing_since == 0 && archived->unread_lsn < archived->lsn)
+		known.has_newest_segment = false;
+	if (!read_segment_once(backup < archived->lsn ? backup : 0, &known.has_backup_segment) ||
+		!read_segment_once(newest, &known.has_newest_segment))
+		return false;
+	do
 		TLHistoryFileName(name, tli);
-		sound = read_file(name, tli, is_leader);
+	while (read_file(name, tli) && ++tli <= current);
+	if (tli > current)
+	{
+		if (seen_tli != current)
+			is_stray = result.state == PGQ_ARCHIVE_UNREADABLE || known.doubted_segments;
+		seen_tli = current;
+		known.history_missing_since = 0;
+		known.doubted_segments = known.has_resent_history = false;
+		return true;
 	}
-	return sound;
+	if (known.history_missing_since == 0)
+		known.history_missing_since = test.fetch_began_at;
+	if (test.aborted)
+		return false;
+	if (!known.doubted_segments && pgq_now_mono() >= known.history_missing_since + LASTING_US)
+	{
+		known.doubted_segments = true;
+		known.has_backup_segment = known.has_newest_segment = false;
+		return read_known_files(archived, newest, is_leader, is_full);
+	}
+	if (!is_leader && known.doubted_segments && tli < needed)
+		test.failed_file[0] = '\0';
+	if (is_leader && !known.has_resent_history &&
+		(known.doubted_segments ||
+		 (tli == current && pgq_archive_get_file_status(name) == PGQ_ARCHIVE_STATUS_NONE)))
+	{
+		known.has_resent_history = true;
+		pgq_archive_watch_resend_history_files(tli);
+		if (result.state != PGQ_ARCHIVE_UNREADABLE)
+			failing_since = pgq_now_mono();
+	}
+	return false;
 }
 
 /*
  * On the leader, read the segments that were archived since the last test, and advance *archived.
- * If that takes too long, skip to the newest one, so that the standbys do not retain ever more WAL.
+ * If that takes too long, skip to the newest one, so as not to fall behind for ever.
  */
 static void
 read_new_segments(PgqArchiveProgress *archived)
@@ -203,48 +227,42 @@ read_new_segments(PgqArchiveProgress *archived)
 	XLogRecPtr	lsn = archived->unread_lsn;
 	uint64		skip_at = pgq_now_mono() + LASTING_US;
 
-	while (lsn < end && read_segment(lsn, true))
+	while (lsn < end && read_segment(lsn))
 	{
 		lsn += wal_segment_size;
 		archived->unread_lsn = archived->read_lsn = lsn;
+		known.has_newest_segment = true;
+		failing_since = 0;
 		if (pgq_now_mono() >= skip_at)
 			lsn = Max(lsn, end - wal_segment_size);
 	}
-
-	/* Send a whole gap at once. */
-	do
-		lsn += wal_segment_size;
-	while (test.has_resent && lsn < end && !read_segment(lsn, true));
 }
 
 /* Publish the result of the test that has just ended, and log a failure once it has lasted. */
 static void
 publish_result(void)
 {
-	bool		was_lasting = result.state >= PGQ_ARCHIVE_UNREADABLE;
+	bool		was_lasting = result.state == PGQ_ARCHIVE_UNREADABLE;
 
 	strlcpy(result.file, test.failed_file, sizeof(result.file));
 	if (result.file[0] == '\0')
 	{
 		failing_since = 0;
-		result.state = test.has_read ? PGQ_ARCHIVE_VERIFIED : PGQ_ARCHIVE_NOT_VERIFIED;
+		result.state = test.fetch_began_at != 0 && known.history_missing_since == 0 ?
+			PGQ_ARCHIVE_VERIFIED : PGQ_ARCHIVE_NOT_VERIFIED;
 	}
-	else if (pgq_now_mono() < failing_since + LASTING_US)
-		result.state = PGQ_ARCHIVE_NOT_VERIFIED;
-	else if (!test.has_read || test.has_resent || test.aborted)
-		result.state = PGQ_ARCHIVE_UNREADABLE;
 	else
-		result.state = IsTLHistoryFileName(result.file) && !test.found_wrong_contents ?
-			PGQ_ARCHIVE_LACKS_HISTORY : PGQ_ARCHIVE_LACKS_FILE;
+		result.state = pgq_now_mono() < failing_since + LASTING_US ?
+			PGQ_ARCHIVE_NOT_VERIFIED : PGQ_ARCHIVE_UNREADABLE;
 	SpinLockAcquire(&pgq_shared->archive_mutex);
 	pgq_shared->archive_read_result = result;
 	SpinLockRelease(&pgq_shared->archive_mutex);
-	if (result.state >= PGQ_ARCHIVE_UNREADABLE && !was_lasting)
+	if (result.state == PGQ_ARCHIVE_UNREADABLE && !was_lasting)
 		ereport(WARNING,
 				(errmsg("quorum: could not read \"%s\" from the WAL archive", result.file),
 				 errdetail("%s", test.aborted ? "quorum.restore_command has not finished within a minute." :
 						   "For a minute, quorum.restore_command has failed or returned wrong contents."),
-				 errhint("%s", pgq_archive_advice[result.state].hint)));
+				 errhint(PGQ_ARCHIVE_READ_HINT)));
 }
 
 /* Return true if this member is a voter, and has a recent progress record. */
@@ -276,37 +294,19 @@ choose_first_unread_segment(PgqArchiveProgress *archived)
 		archived->unread_lsn = archived->read_lsn = InvalidXLogRecPtr;
 }
 
-/*
- * Return true if a full test is due: after the interval, a request, a reload, a leader change or a
- * failure, and as soon as there is a first file to read.
- */
+/* Forget the earlier tests, and return true, if they are too old or may concern another archive. */
 static bool
-full_test_is_due(const PgqArchiveProgress *archived)
+forget_outdated_tests(const PgqArchiveProgress *archived, bool is_leader)
 {
-	return pg_atomic_exchange_u32(&pgq_shared->archive_test_requested, 0) != 0 ||
-		pgq_now_mono() >= full_test.began_at + FULL_TEST_US ||
-		result.state != PGQ_ARCHIVE_VERIFIED ||
-		archived->histories_tli != full_test.tli || PgReloadTime != full_test.reloaded_at;
-}
+	uint32		source = hash_combine(string_hash(pgq_restore_command, PG_INT32_MAX),
+									  archived->command_hash + (is_leader ? archived->tli : 0));
 
-/* Run one test.  See pgq_archive_read_back_if_due() for the arguments. */
-static void
-run_test(PgqArchiveProgress *archived, bool is_leader, bool is_full)
-{
-	static XLogRecPtr newest = InvalidXLogRecPtr;
-
-	/* A standby retries its segment: where files appear late, the newest one is always missing. */
-	if (is_leader || failing_since == 0 || result.state >= PGQ_ARCHIVE_UNREADABLE ||
-		newest <= archived->backup.lsn)
-		newest = archived->read_lsn > archived->backup.lsn ? archived->read_lsn : InvalidXLogRecPtr;
-	if (is_full)
-	{
-		full_test.began_at = pgq_now_mono();
-		full_test.reloaded_at = PgReloadTime;
-		full_test.tli = archived->histories_tli;
-	}
-	if (read_known_files(archived, newest, is_leader, is_full) && is_leader)
-		read_new_segments(archived);
+	if (source == known.source && pgq_now_mono() < known.expires_at)
+		return false;
+	memset(&known, 0, sizeof(known));
+	known.source = source;
+	known.expires_at = pgq_now_mono() + DAY_US;
+	return true;
 }
 
 /*
@@ -317,23 +317,42 @@ void
 pgq_archive_read_back_if_due(PgqArchiveProgress *archived, bool is_leader)
 {
 	static uint64 next_at = 0;
+	static uint64 next_full_at = 0;
+	static TimeLineID full_tli = 0;
+	static XLogRecPtr newest = InvalidXLogRecPtr;
+	uint32		requests = pg_atomic_read_u32(&pgq_shared->archive_test_requests);
 	bool		is_full;
 
 	if (is_leader)
 		choose_first_unread_segment(archived);
-	if (pgq_now_mono() < next_at || archived->histories_tli < archived->settled_tli)
+	if ((pgq_now_mono() < next_at && requests == result.requests) ||
+		archived->histories_tli < archived->settled_tli)
 		return;
-	is_full = full_test_is_due(archived);
-	if (!is_full && !(is_leader && archived->unread_lsn < archived->lsn))
+	is_full = forget_outdated_tests(archived, is_leader) || result.state != PGQ_ARCHIVE_VERIFIED ||
+		pgq_now_mono() >= next_full_at || archived->settled_tli != full_tli;
+	if (!is_full && requests == result.requests &&
+		!(is_leader && archived->unread_lsn < archived->lsn))
 		return;
+	if (is_full)
+	{
+		next_full_at = pgq_now_mono() + INTERVAL_US;
+		full_tli = archived->settled_tli;
+	}
+
+	/* A standby retries its segment: where files appear late, the newest one is always missing. */
+	if (is_leader || failing_since == 0 || result.state == PGQ_ARCHIVE_UNREADABLE ||
+		newest < archived->backup.lsn)
+		newest = archived->read_lsn > archived->backup.lsn ? archived->read_lsn - 1 : 0;
 	memset(&test, 0, sizeof(test));
 	if (pgq_restore_command[0] != '\0' && is_current_voter() &&
-		pgq_timeline_load(&test.history, archived->settled_tli))
-		run_test(archived, is_leader, is_full);
+		pgq_timeline_load(&test.history, archived->settled_tli) &&
+		read_known_files(archived, newest, is_leader, is_full) && is_leader)
+		read_new_segments(archived);
 	free(test.history.parts);
+	result.requests = requests;
 	if (!ShutdownRequestPending)
 		publish_result();
-	next_at = pgq_now_mono() + (failing_since != 0 ?
-								Min(SECOND_US + pgq_now_mono() - failing_since, RETRY_MAX_US) :
-								test.has_read ? PAUSE_US : SECOND_US);
+	next_at = pgq_now_mono() +
+		(failing_since != 0 ? Min(SECOND_US + pgq_now_mono() - failing_since, RETRY_MAX_US) :
+		 known.history_missing_since != 0 ? RETRY_MAX_US : PAUSE_US);
 }
