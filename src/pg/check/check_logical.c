@@ -27,8 +27,6 @@
 #include "commit/switchover_target_connectable.h"
 #include "problems/reason_texts.h"
 
-#define UPGRADE_PUBLICATION	"quorum_upgrade"	/* "pg_quorum upgrade" replicates our tables on purpose */
-
 #define SQUEEZE_SLOT_PREFIX	"pg_squeeze_slot_"
 
 #define SLOT_AT_RISK_DETAIL \
@@ -162,7 +160,7 @@ pgq_check_all_tables_publications(PgqReportFinding report)
 	{
 		const char *name = get_publication_name(lfirst_oid(cell), true);
 
-		if (name != NULL && strncmp(name, UPGRADE_PUBLICATION, strlen(UPGRADE_PUBLICATION)) != 0)
+		if (name != NULL)
 			report("warning", "It is defined FOR ALL TABLES. A subscriber that lacks the tables of the "
 				   "schema quorum stops at the next change of a cluster-wide setting or an application lock.",
 				   "Drop the publication and create it again FOR TABLES IN SCHEMA, in one transaction.",
