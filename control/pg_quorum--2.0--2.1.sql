@@ -84,6 +84,23 @@ COMMENT ON FUNCTION quorum.report_damaged_page(text, bigint) IS
 REVOKE ALL ON FUNCTION quorum.report_damaged_page(text, bigint) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.report_damaged_page(text, bigint) TO pg_monitor;
 
+-- ---- the major upgrade with a copy is removed ---------------------------------------------------
+
+-- Keep these functions only if an object of a user depends on them.
+DO $$
+BEGIN
+	DROP FUNCTION quorum.decline_turn(int8, interval), quorum.expect_clients();
+EXCEPTION WHEN dependent_objects_still_exist THEN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION quorum.demote_cluster(int8, interval) IS
+	'Internal: makes this cluster read-only for a major upgrade';
+COMMENT ON FUNCTION quorum.promote_cluster(int8, interval) IS
+	'Internal: makes a demoted cluster writable again';
+COMMENT ON FUNCTION quorum.get_turn() IS
+	'Internal: returns whether this cluster is demoted, and the number of its latest demotion or promotion';
+
 -- ---- privileges ---------------------------------------------------------------------------------
 
 -- Default privileges have applied to each object that this command has created, also in the scripts of

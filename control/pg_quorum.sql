@@ -1432,41 +1432,27 @@ COMMENT ON FUNCTION quorum.takeover_vote(text, bool, interval) IS
 	'Internal: grants or removes a member''s vote during a planned site takeover';
 REVOKE ALL ON FUNCTION quorum.takeover_vote(text, bool, interval) FROM PUBLIC;
 
--- ---- internal: cutover between two clusters -----------------------------------------------------
+-- ---- internal: demotion for a major upgrade -----------------------------------------------------
 
 CREATE FUNCTION quorum.demote_cluster(turn int8, timeout interval DEFAULT '30 seconds') RETURNS void
 LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_demote_cluster';
 COMMENT ON FUNCTION quorum.demote_cluster(int8, interval) IS
-	'Internal: makes this cluster read-only in the cutover of a major upgrade';
+	'Internal: makes this cluster read-only for a major upgrade';
 REVOKE ALL ON FUNCTION quorum.demote_cluster(int8, interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.promote_cluster(turn int8, timeout interval DEFAULT '30 seconds') RETURNS void
 LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_promote_cluster';
 COMMENT ON FUNCTION quorum.promote_cluster(int8, interval) IS
-	'Internal: makes this cluster writable after the other one was demoted with the same cutover number (turn)';
+	'Internal: makes a demoted cluster writable again';
 REVOKE ALL ON FUNCTION quorum.promote_cluster(int8, interval) FROM PUBLIC;
-
-CREATE FUNCTION quorum.decline_turn(turn int8, timeout interval DEFAULT '30 seconds') RETURNS void
-LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE
-AS 'MODULE_PATHNAME', 'pgq_decline_turn';
-COMMENT ON FUNCTION quorum.decline_turn(int8, interval) IS
-	'Internal: keeps this cluster read-only, and rejects all cutovers up to this number';
-REVOKE ALL ON FUNCTION quorum.decline_turn(int8, interval) FROM PUBLIC;
-
-CREATE FUNCTION quorum.expect_clients() RETURNS void
-LANGUAGE C VOLATILE PARALLEL UNSAFE
-AS 'MODULE_PATHNAME', 'pgq_expect_clients';
-COMMENT ON FUNCTION quorum.expect_clients() IS
-	'Internal: makes new sessions wait for an imminent cutover, for at most five seconds';
-REVOKE ALL ON FUNCTION quorum.expect_clients() FROM PUBLIC;
 
 CREATE FUNCTION quorum.get_turn(OUT standby_cluster bool, OUT turn int8) RETURNS record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
 AS 'MODULE_PATHNAME', 'pgq_get_turn';
 COMMENT ON FUNCTION quorum.get_turn() IS
-	'Internal: returns whether this cluster is the read-only side of a major upgrade, and the latest cutover number';
+	'Internal: returns whether this cluster is demoted, and the number of its latest demotion or promotion';
 REVOKE ALL ON FUNCTION quorum.get_turn() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_turn() TO pg_monitor;
 
