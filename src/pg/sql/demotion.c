@@ -80,11 +80,7 @@ pgq_get_turn(PG_FUNCTION_ARGS)
 	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(row, values, nulls)));
 }
 
-/*
- * Define a function of the former upgrade with a copy.  Released SQL scripts name the first two.
- * The triggers of an unfinished upgrade call the others, and must reject DDL that the other cluster
- * would miss.
- */
+/* Define a function of the former upgrade with a copy. */
 #define REMOVED_FUNCTION(name) \
 	PG_FUNCTION_INFO_V1(name); \
 	Datum name(PG_FUNCTION_ARGS) { return reject_upgrade_with_copy(); }
@@ -99,7 +95,14 @@ reject_upgrade_with_copy(void)
 					 "\"pg_quorum upgrade --finish\" or \"--remove\".")));
 }
 
+/* Released SQL scripts name this function. */
 REMOVED_FUNCTION(pgq_decline_turn)
+
+/* Released SQL scripts name this function too. */
 REMOVED_FUNCTION(pgq_expect_clients)
+
+/* The event trigger of an unfinished upgrade must reject DDL that the other cluster would miss. */
 REMOVED_FUNCTION(pgq_note_command)
+
+/* The trigger that executed such DDL in the other cluster. */
 REMOVED_FUNCTION(pgq_run_command)
