@@ -3,6 +3,7 @@
 
 use QuorumTest;
 use IPC::Run ();
+use QuorumAdvice;
 use QuorumByCommand qw(:DEFAULT command_succeeds pg_ctl);
 
 delete $ENV{PGAPPNAME};    # the standby streams under its cluster_name
@@ -79,9 +80,26 @@ is(ask(1, 'INSERT INTO t VALUES (5) RETURNING id'), 5, '... and the former value
 # ---- the state after a major upgrade, with a learner that must not count ----
 
 ask(1, 'CREATE ROLE app LOGIN; GRANT ALL ON t TO app; CREATE SEQUENCE s');
-ask(1, 'ALTER SYSTEM SET synchronous_standby_names = pg_quorum_second_voter');
-pg_ctl(1, 'reload');
-wait_until('the setting', sub { ask(1, 'SHOW synchronous_standby_names') eq 'pg_quorum_second_voter' });
+
+sub await_second_voter
+{
+	ask(1, 'ALTER SYSTEM SET synchronous_standby_names = pg_quorum_second_voter');
+	pg_ctl(1, 'reload');
+	return wait_until('the setting', sub { ask(1, 'SHOW synchronous_standby_names') eq 'pg_quorum_second_voter' });
+}
+
+await_second_voter();
+$client = start_waiting_commit(0);
+follow_advice(
+	'awaits-second-voter',
+	problem_in((run_it('pg_quorum', 'status', '-D', directory(1)))[1], qr/commits wait until a standby has joined/),
+	with => { DIRECTORY => directory(1) },
+	solved => sub { ask(1, 'SELECT count(*) FROM t WHERE id = 0') });
+$client->kill_kill;
+is((run_it('pg_quorum', 'upgrade', '--single-server', '-D', directory(1)))[0],
+	1, '... but it applies to no other state');
+
+await_second_voter();
 
 for my $case (
 	[ 'an asynchronous commit waits for a second voter', 'SET synchronous_commit = off; INSERT INTO t VALUES (6)' ],

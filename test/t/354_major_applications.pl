@@ -81,7 +81,7 @@ QuorumMajorUpgrade::make_unusual('zabbix');
 
 # ---- the upgrade ---------------------------------------------------------------------------------
 
-QuorumMajorUpgrade::in_place(\@upgrade, @databases);
+QuorumMajorUpgrade::in_place([ @upgrade, '--single-server' ], @databases);
 works('Unleash completes its migrations', migrate_unleash($port{1}[0], $migrations[-1]));
 works('Zabbix gives its tables of values a key', load_zabbix($port{1}[0], 'history_pk_prepare.sql.gz'));
 works('MediaWiki works', edit_page($port{1}[0], 'Written in the new release.'));

@@ -5,6 +5,7 @@
 #include "upgrade.h"
 
 #include "bin/cluster/leader_connection.h"
+#include "net/messages_matched_by_cli.h"
 
 #define MAINTENANCE_TIMEOUT_MS	(12 * 3600 * 1000)
 #define ELECTION_WAIT_SECONDS	30
@@ -107,7 +108,8 @@ new_cluster_bootstrap(const UpgradeState *upgrade)
 		return false;
 	arguments[6] = host;
 	arguments[8] = port;
-	return run_client_with_safe_options(arguments, "", run_program, suppress_init_output, NULL);
+	return run_client_with_safe_options(arguments, COMMIT_ALONE_OPTIONS, run_program,
+										suppress_init_output, NULL);
 }
 
 /*
@@ -122,6 +124,29 @@ new_server_clear_read_only(const UpgradeState *upgrade)
 
 	conf_update_file(path_join(upgrade->new_server.directory, "postgresql.auto.conf"), drop, &(Settings) {0});
 	return server_reload(upgrade->new_server.directory);
+}
+
+/* Return true if the upgrade has made the commits of this server wait for a second voter. */
+bool
+new_server_awaits_second_voter(const char *directory)
+{
+	return is_same_value(config_system_value(directory, "synchronous_standby_names"), PGQ_SECOND_VOTER_NAME);
+}
+
+/*
+ * End that wait.  We edit the file, because the waiting clients may have taken all connections.
+ * Returns false if the reload fails.
+ */
+bool
+new_server_allow_commits_alone(const char *directory)
+{
+	Settings	settings = {0};
+
+	if (!new_server_awaits_second_voter(directory))
+		return true;
+	settings_add(&settings, "synchronous_standby_names", "");
+	conf_update_file(path_join(directory, "postgresql.auto.conf"), NULL, &settings);
+	return !server_is_running(directory) || server_reload(directory);
 }
 
 /*
@@ -199,7 +224,8 @@ run_vacuumdb_analyze(const UpgradeState *upgrade, const char *extra_option)
 	char	   *port;
 	const char *arguments[] = {psprintf("%s/vacuumdb", upgrade->env.new_bindir), "--all", "--analyze-only",
 	"-q", "-U", upgrade->bootstrap_superuser, "-h", NULL, "-p", NULL, extra_option, NULL};
-	const char *options = no_triggers_session_options(upgrade->env.new_version);
+	const char *options = psprintf(COMMIT_ALONE_OPTIONS " %s",
+								   no_triggers_session_options(upgrade->env.new_version));
 
 	if (!server_address(upgrade->new_server.directory, &host, &port))
 		return false;

@@ -13,6 +13,7 @@
 #include <sys/file.h>
 #include <unistd.h>
 #include "bin/host/member_keys.h"
+#include "net/messages_matched_by_cli.h"
 
 #define EARLIER_RUN_TIMEOUT_MS	120000
 
@@ -335,6 +336,8 @@ new_server_write_config(const UpgradeState *upgrade, const char *directory)
 	settings_add(&settings, "quorum.address", format_address(upgrade->host, upgrade->quorum_port));
 	/* Make clients with target_session_attrs=read-write skip the new server for now. */
 	settings_add(&settings, "default_transaction_read_only", "on");
+	if (upgrade->env.size_to_copy != NULL)
+		settings_add(&settings, "synchronous_standby_names", PGQ_SECOND_VOTER_NAME);
 	add_replication_settings(upgrade, &settings);
 	copy_certificate_settings(upgrade, directory, &settings);
 	setup.no_encrypt = !old_cluster_is_encrypted(upgrade);

@@ -16,6 +16,9 @@
 /* File that identifies a work directory as created by this command. */
 #define UPGRADE_MARKER_FILE "pg_quorum.upgrade"
 
+/* Options with which a session commits in the new cluster before that has a second voter. */
+#define COMMIT_ALONE_OPTIONS	"-c quorum.write_in_standby=on -c synchronous_commit=local"
+
 /*
  * Context of the pre-upgrade checks: the old cluster, the PostgreSQL version to upgrade to, and the
  * findings.
@@ -29,6 +32,9 @@ typedef struct UpgradeEnv
 	const char *conninfo;		/* connection string for the old cluster's leader */
 	PGconn	   *leader;			/* session on the old cluster's leader */
 	bool		icu_version_differs;	/* the target version uses another ICU version */
+	bool		single_server;	/* --single-server */
+	const char *size_to_copy;	/* what a standby must copy before commits resume; NULL if they
+								 * will not wait for one */
 	int			timeout_ms;
 	CheckCounts report;
 } UpgradeEnv;
@@ -89,6 +95,8 @@ extern PGconn *new_cluster_connect(const UpgradeState *upgrade, const char *data
 extern bool delete_old_cluster_only_config_rows(PGconn *conn);
 extern bool new_cluster_bootstrap(const UpgradeState *upgrade);
 extern bool new_server_clear_read_only(const UpgradeState *upgrade);
+extern bool new_server_awaits_second_voter(const char *directory);
+extern bool new_server_allow_commits_alone(const char *directory);
 extern bool new_cluster_wait_if_standby(const UpgradeState *upgrade);
 extern bool new_cluster_analyze(const UpgradeState *upgrade);
 extern void report_all_outdated_extensions(const UpgradeState *upgrade);
@@ -100,6 +108,7 @@ extern bool old_cluster_promote_after_loss(const UpgradeState *upgrade);
 
 /* precheck_catalogs.c */
 extern void upgrade_check_databases(UpgradeEnv *env);
+extern void upgrade_check_wait_for_standby(UpgradeEnv *env);
 
 /* precheck_trial_start.c */
 extern bool upgrade_check_preload_libraries(UpgradeEnv *env, const char *directory);
