@@ -213,7 +213,7 @@ test_pair()
 	older=${1%+*} newer=${1#*+} root=$roots/$1 log=$roots/$1.log donor=$(has_release "${1%+*}")
 
 	if [ "$newer" -le 18 ] && command -v micromamba >/dev/null; then
-		test_conda "$1" "${ONLY:-340}"
+		test_conda "$1" "${ONLY:-340 348}"
 		return
 	fi
 	if [ -z "$donor" ] || [ ! -e "$roots/$newer/complete" ]; then
@@ -238,7 +238,7 @@ test_pair()
 		esac
 	fi
 	copy_sources "$root" && rm -rf "$root/build-newer" &&
-		in_root --net "$root" "$run_pair" "$older" "$newer" "${ONLY:-340 347}" >"$log" 2>&1 &&
+		in_root --net "$root" "$run_pair" "$older" "$newer" "${ONLY:-340 347 348}" >"$log" 2>&1 &&
 		confined --net sh test/deploy/packages/in_place.sh "$root.hosts" "$root" "$older" "$newer" >>"$log" 2>&1
 	status=$?
 	[ $status = 0 ] || show_failures "$log"
