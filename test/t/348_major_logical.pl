@@ -21,12 +21,12 @@ sub hosts
 
 sub create_cluster
 {
-	my ($first, @others) = @_;
+	my ($command, $first, @others) = @_;
 	my @options = (@settings, '--set=wal_level=logical', '--set=wal_retrieve_retry_interval=500ms');
 
-	must('pg_quorum', 'init', '--initdb', place($first), '--allow=127.0.0.1/32', "--token-file=$token.$first",
+	must($command, 'init', '--initdb', place($first), '--allow=127.0.0.1/32', "--token-file=$token.$first",
 		@options);
-	must('pg_quorum', 'join', place($_), @options, "\@$token.$first") for @others;
+	must($command, 'join', place($_), @options, "\@$token.$first") for @others;
 	ask($first, q{CREATE ROLE dba SUPERUSER LOGIN PASSWORD 'secret'});
 	return;
 }
@@ -44,10 +44,12 @@ sub fail_over
 		});
 }
 
-create_cluster(@old);
+create_cluster('pg_quorum', @old);
 my $release = QuorumMajorUpgrade::release();
 $ENV{PATH} = QuorumMajorUpgrade::bindir($release) . ":$ENV{PATH}" if $release;
-create_cluster(@new);
+mkdir directory(4), 0700;    # otherwise QuorumStrict would run the old version's initdb
+create_cluster(QuorumMajorUpgrade::program('pg_quorum'), @new);
+is(int(ask(4, 'SHOW server_version_num') / 10000), $release // QuorumMajorUpgrade::major(), 'a second cluster');
 
 ask(1, q{CREATE ROLE app LOGIN PASSWORD 'known'});
 ask(1, 'CREATE DATABASE shop OWNER app');
@@ -86,7 +88,7 @@ sub follow_step
 	my ($name, @commands) = @_;
 	my ($rc, $out, $err) = run_it('bash', '-eo', 'pipefail', '-c', join "\n", @commands);
 
-	$err =~ s/^(?:NOTICE: .*|ERROR: +role "(?:dba|accountant|$QuorumStrict::superuser)" already exists)\n//mg;
+	$err =~ s/^(?:NOTICE: .*|ERROR: +role "(?:dba|$QuorumStrict::superuser)" already exists)\n//mg;
 	return is("$rc $err", '0 ', $name) || BAIL_OUT($out);
 }
 
@@ -113,7 +115,7 @@ like(
 # Undo what the commands have changed in the old cluster.
 $database = 'shop';
 ask($old_leader, 'ALTER DATABASE shop CONNECTION LIMIT -1; DROP PUBLICATION upgrade');
-QuorumDumps::same(map({ QuorumDumps::of('pg_dump', $port{$_}[0], 'shop') } $old_leader, $new_leader),
+QuorumDumps::same(map({ QuorumMajorUpgrade::dump_of($port{$_}[0], 'shop') } $old_leader, $new_leader),
 	'the dumps are equal');
 my %is_stored = map { $_ => 1 } split /\n/, ask($new_leader, 'SELECT number FROM orders');
 is_deeply([ grep { $_->[3] == 0 && !$is_stored{ $_->[0] } } $clients->done ], [], 'no acknowledged row is missing');
