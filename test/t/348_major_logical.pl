@@ -24,8 +24,7 @@ sub create_cluster
 	my ($command, $first, @others) = @_;
 	my @options = (@settings, '--set=wal_level=logical', '--set=wal_retrieve_retry_interval=500ms');
 
-	must($command, 'init', '--initdb', place($first), '--allow=127.0.0.1/32', "--token-file=$token.$first",
-		@options);
+	must($command, 'init', '--initdb', place($first), '--allow=127.0.0.1/32', "--token-file=$token.$first", @options);
 	must($command, 'join', place($_), @options, "\@$token.$first") for @others;
 	ask($first, q{CREATE ROLE dba SUPERUSER LOGIN PASSWORD 'secret'});
 	return;
