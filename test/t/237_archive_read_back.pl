@@ -202,7 +202,9 @@ for my $round ('a regular test', 'another one')
 		$round,
 		sub {
 			$_->reload, findings($_) for $cluster->nodes;
-			return !grep { !grep { /history/ } asked($_) } $cluster->nodes;
+			return !grep {
+				!grep { /history/ } asked($_)
+			} $cluster->nodes;
 		});
 }
 is(join(' ', grep { !/\.history/ } map { asked($_) } $cluster->nodes), '', 'checks and reloads download no segment');
