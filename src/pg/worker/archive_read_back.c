@@ -111,7 +111,8 @@ read_file(const char *name, TimeLineID tli)
 {
 	uint64		now = test.fetch_began_at = pgq_now_mono();
 	struct stat st;
-	bool		valid = (strcmp(name, known.damaged_segment) != 0 || now >= known.damaged_retry_at) &&
+	bool		valid =
+		(strcmp(name, known.damaged_segment) != 0 || now >= known.damaged_retry_at) &&
 		pgq_archive_run_restore_command(name, FETCHED_FILE, OLDEST_NEEDED, wait_for_command) &&
 		has_right_contents(name, tli);
 
