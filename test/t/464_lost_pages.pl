@@ -212,6 +212,15 @@ for my $damage (
 is(damage_of($n1), '', 'the leader is not damaged');
 $n2->safe_psql('postgres', 'SELECT quorum.clear_damage()');
 
+my $index = 'pg_class_tblspc_relfilenode_index';
+my $intact = slurp_file(file_of($n1, $index));
+write_at(file_of($n1, $index), 0, "\0" x 8192);
+like(
+	check_data('-U', 'backup'),
+	qr/FAIL n1 is damaged, but could not be marked: block 0 of pg_catalog.$index /,
+	'a standby names the relation if the leader cannot read its catalog');
+write_at(file_of($n1, $index), 0, substr($intact, 0, 8192));
+
 my $current = slurp_file(file_of($n2, 'accounts'));
 write_at(file_of($n2, 'accounts'), 0, $before{accounts});
 like(

@@ -338,11 +338,27 @@ record_difference(Comparison *comparison, const Page *page, const char *relation
 									   comparison->members[second]->name, place);
 }
 
+/*
+ * Return the result of quorum.file_relation(), or NULL on failure.  The leader's catalogs may be
+ * what is damaged, so the standbys are asked if it fails.  They replay the lock of a truncation.
+ */
+static PGresult *
+look_up_relation(Comparison *comparison, const char *path)
+{
+	PGresult   *result = NULL;
+
+	for (int i = comparison->member_count - 1; i >= 0 && result == NULL && !interrupted(); i--)
+	{
+		comparison->error = NULL;
+		result = query_member(comparison, comparison->members[i], "SELECT quorum.file_relation($1)", 1, &path);
+	}
+	return result;
+}
+
 /* Take steps 2 to 4 for the suspects, and empty their list. */
 static void
 confirm_suspects(Comparison *comparison)
 {
-	const Member *leader = comparison->members[comparison->member_count - 1];
 	int			count = keep_unchanged(comparison, comparison->suspects, comparison->suspect_count);
 
 	comparison->suspect_count = 0;
@@ -353,7 +369,7 @@ confirm_suspects(Comparison *comparison)
 
 		if (!is_suspect(comparison, page))
 			continue;
-		relation = query_member(comparison, leader, "SELECT quorum.file_relation($1)", 1, &page->path);
+		relation = look_up_relation(comparison, page->path);
 		if (relation != NULL && PQgetisnull(relation, 0, 0))
 			comparison->ignored_path = page->path;
 		else if (relation != NULL && keep_unchanged(comparison, page, 1) == 1)
