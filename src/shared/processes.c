@@ -23,24 +23,53 @@ pgq_wait_for_child(pid_t pid)
 	return status;
 }
 
+/* Read a file of /proc/PID into "text", which is empty if the process is not visible. */
+static void
+read_process_file(pid_t pid, const char *name, char *text, size_t size)
+{
+	FILE	   *file;
+
+	snprintf(text, size, "/proc/%d/%s", (int) pid, name);
+	file = fopen(text, "re");
+	text[file != NULL ? fread(text, 1, size - 1, file) : 0] = '\0';
+	if (file != NULL)
+		fclose(file);
+}
+
 /* Fill *stat.  Returns false, with *stat zeroed, if the process is not visible. */
 bool
 pgq_process_stat(pid_t pid, PgqProcessStat *stat)
 {
 	char		text[1024];
-	FILE	   *file;
 	const char *rest;
 
 	*stat = (PgqProcessStat) {0};
-	snprintf(text, sizeof(text), "/proc/%d/stat", (int) pid);
-	if ((file = fopen(text, "re")) == NULL)
-		return false;
-	text[fread(text, 1, sizeof(text) - 1, file)] = '\0';
-	fclose(file);
+	read_process_file(pid, "stat", text, sizeof(text));
 	rest = strrchr(text, ')');	/* skip the command name, which may contain any character */
 	return rest != NULL &&
 		sscanf(rest, ") %c %d %*d %*d %*d %*d %*u %*u %*u %*u %*u %*u %*u %*d %*d %*d %*d %*d %*d %llu",
 			   &stat->state, &stat->parent, &stat->started) == 3;
+}
+
+/*
+ * Return the number of context switches of a process, and set *state to its state in /proc, such as
+ * 'R' for runnable.  A process that does not exist has no switches and the state 'S'.
+ */
+uint64
+pgq_process_context_switches(pid_t pid, char *state)
+{
+	static const char count_label[] = "voluntary_ctxt_switches:";	/* also ends "nonvoluntary" */
+	static const char state_label[] = "\nState:\t";
+	char		text[16384];
+	const char *at;
+	uint64		switches = 0;
+
+	read_process_file(pid, "status", text, sizeof(text));
+	for (at = strstr(text, count_label); at != NULL; at = strstr(at + 1, count_label))
+		switches += strtoull(at + strlen(count_label), NULL, 10);
+	at = strstr(text, state_label);
+	*state = at != NULL ? at[strlen(state_label)] : 'S';
+	return switches;
 }
 
 /* Return true if "pid" is another process that has the file open. */

@@ -9,6 +9,7 @@
 #include "bin/host/local_server_control.h"
 #include "bin/base/cli_common.h"
 #include "bin/base/token.h"
+#include "shared/copy_progress.h"
 
 #define TABLESPACES_MAX 64
 
@@ -41,7 +42,9 @@ typedef struct Clone
 	int			pg_port;
 	const char *source_host;	/* the member that is cloned */
 	const char *source_port;
-	bool		(*is_source_lost) (void);	/* ends a copy that makes no progress; may be NULL */
+	bool		(*is_source_lost) (void);	/* ends a copy that is silent; may be NULL */
+	PGconn	   *source_conn;	/* our session on that member */
+	PgqCopyProgress progress;	/* of the last base backup */
 	const char *const *networks;	/* for pg_hba.conf: the --allow networks, then the members'
 									 * hosts */
 	int			network_count;	/* number of --allow entries in "networks" */

@@ -70,6 +70,8 @@ static int	read_output(const char *name, int input, pid_t pid, const PgqProgramS
 						PgqProgramLineCallback line, void *arg);
 static bool is_suspect(const PgqProgramServer *server);
 static bool is_stuck(const PgqProgramServer *server, pid_t pid, uint64 *heard);
+static void end_if_stalled(const char *name, pid_t pid, PgqCopyProgress *progress,
+						   PgqProgramLineCallback line, void *arg);
 static size_t give_lines(char *text, size_t length, PgqProgramLineCallback line, void *arg);
 static void look_around(pid_t pid);
 static void end_holders(int lock);
@@ -368,6 +370,8 @@ read_output(const char *name, int input, pid_t pid, const PgqProgramServer *serv
 						 is_suspect(server) ? ", and another leader has been elected" : "");
 				line(error, arg);
 			}
+			else if (server != NULL && server->progress != NULL)
+				end_if_stalled(name, pid, server->progress, line, arg);
 			continue;
 		}
 		heard = pgq_now_mono();
@@ -422,6 +426,22 @@ is_stuck(const PgqProgramServer *server, pid_t pid, uint64 *heard)
 		pgq_program_pause(ASK_AGAIN_MS);
 	waiting_pid = 0;
 	return false;
+}
+
+/* Kill a program that has made no progress for too long. */
+static void
+end_if_stalled(const char *name, pid_t pid, PgqCopyProgress *progress, PgqProgramLineCallback line,
+			   void *arg)
+{
+	int			seconds;
+
+	waiting_pid = pid;
+	seconds = pgq_copy_progress_stalled_seconds(progress, pid);
+	waiting_pid = 0;
+	if (seconds == 0)
+		return;
+	(void) kill(-pid, SIGKILL);
+	line(psprintf("%s: error: it has made no progress for %d s", name, seconds), arg);
 }
 
 /* Returns how much of the text waits for the rest of its line. */
@@ -603,27 +623,4 @@ pgq_program_unlock(void)
 		close(lock_fd);
 	lock_fd = -1;
 	pgq_program_release_signals();
-}
-
-/*
- * Return the number of context switches of a process, and set *state to its state in /proc, such as
- * 'R' for runnable.  A process that does not exist has no switches and the state 'S'.
- */
-uint64
-pgq_process_context_switches(pid_t pid, char *state)
-{
-	static const char count_label[] = "voluntary_ctxt_switches:";	/* also ends "nonvoluntary" */
-	static const char state_label[] = "\nState:\t";
-	char		path[64];
-	char		text[16384];
-	const char *at;
-	uint64		switches = 0;
-
-	snprintf(path, sizeof(path), "/proc/%d/status", (int) pid);
-	(void) pgq_file_read(path, text, sizeof(text));
-	for (at = strstr(text, count_label); at != NULL; at = strstr(at + 1, count_label))
-		switches += strtoull(at + strlen(count_label), NULL, 10);
-	at = strstr(text, state_label);
-	*state = at != NULL ? at[strlen(state_label)] : 'S';
-	return switches;
 }

@@ -9,6 +9,7 @@
 
 #include "compat.h"
 #include "conninfo.h"
+#include "shared/copy_progress.h"
 
 /*
  * Secrets for which libpq has no environment variable reach the program in a connection service
@@ -41,6 +42,7 @@ typedef struct PgqProgramServer
 	 */
 	bool		(*is_suspect) (const void *arg);
 	const void *arg;
+	PgqCopyProgress *progress;	/* ends a copy that has stalled; may be NULL */
 } PgqProgramServer;
 
 /*
@@ -57,7 +59,7 @@ extern bool pgq_program_find(const char *name, char *path);
  *
  * "arguments" is NULL-terminated and does not include the program name.  "server" is NULL if the
  * program connects to no server.  Otherwise, if the program stays silent and its server does not
- * respond, the program is killed and "line" receives an error message.
+ * respond, or its copy has stalled, the program is killed and "line" receives an error message.
  *
  * On a shutdown request, the program is killed and this process exits.  The next start resumes the
  * work from the rejoin journal.
@@ -142,7 +144,5 @@ extern void pgq_program_unlock(void);
  * number of such processes.  With signal 0 they are only counted.
  */
 extern int	pgq_program_signal(bool (*is_meant) (pid_t pid), int signal);
-
-extern uint64 pgq_process_context_switches(pid_t pid, char *state);
 
 #endif							/* PGQ_PROGRAM_H */

@@ -35,10 +35,10 @@
 
 #include "base/compat.h"
 #include "base/files.h"
-#include "base/program.h"
 #include "base/shmem.h"
 #include "boot.h"
 #include "preflight/preflight.h"
+#include "shared/processes.h"
 
 #ifndef SO_BINDTOIFINDEX
 #define SO_BINDTOIFINDEX	62
