@@ -40,6 +40,7 @@
 #include "boot/boot.h"
 #include "core/quorum_members.h"
 #include "features/settings/settings.h"
+#include "maintenance/blocking_tasks_and_probes.h"
 #include "preflight/preflight.h"
 #include "rolling_restart.h"
 #include "sql/sql.h"
@@ -583,7 +584,7 @@ restart_leader(Step *step, const QuorumView *view, const QuorumMemberView *self)
 	if (tried_at != 0 && pgq_now_mono() - tried_at < RETRY_INTERVAL_US)
 		return;
 	tried_at = pgq_now_mono();
-	if (!pgq_preflight_can_start(reason) || !pgq_rolling_member_can_restart(view, self, reason))
+	if (!pgq_local_probe_can_restart(reason) || !pgq_rolling_member_can_restart(view, self, reason))
 	{
 		wait_or_fail(step, reason);
 		return;

@@ -22,6 +22,7 @@
 #include "base/shmem.h"
 #include "boot/boot.h"
 #include "core/quorum_members.h"
+#include "maintenance/blocking_tasks_and_probes.h"
 #include "preflight/preflight.h"
 #include "settings.h"
 
@@ -150,7 +151,7 @@ restart_for_step(const PgqRestartStep *step)
 {
 	char		problem[QUORUM_REASON_SIZE];
 
-	if (!pgq_preflight_can_start(problem))
+	if (!pgq_local_probe_can_restart(problem))
 		ereport(WARNING,
 				(errmsg("quorum: this server cannot restart for the rolling restart"),
 				 errdetail("The server would fail to start again: %s.", problem),

@@ -23,7 +23,7 @@
 #include "base/caller_check.h"
 #include "base/compat.h"
 #include "base/config_file.h"
-#include "preflight/preflight.h"
+#include "maintenance/blocking_tasks_and_probes.h"
 #include "settings.h"
 #include "sql/sql.h"
 
@@ -410,7 +410,7 @@ pgq_settings_try_all(PG_FUNCTION_ARGS)
 		pgq_require_worker();
 	if (settings != NIL)
 		pgq_settings_require_startable_with_changes(settings);
-	else if (!pgq_preflight_can_start(problem))
+	else if (!pgq_local_probe_can_restart(problem))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("this server would fail to start after a restart"),

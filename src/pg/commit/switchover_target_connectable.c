@@ -8,8 +8,9 @@
  *
  * The leader therefore probes its own connections to the candidates.  That is representative,
  * because all members use the same replication role and equivalent configuration files.  We also
- * check that the target is not degraded and has all logical failover slots, and that no member is
- * being rewound or cloned.  quorum.switchover_check = off disables these checks.
+ * check that the target is not degraded and has all logical failover slots, that no member is
+ * being rewound or cloned, and that the leader can restart.  quorum.switchover_check = off disables
+ * these checks.
  *
  * The checks run in the backend that calls quorum.switchover().  For a leader that is shutting
  * down, the maintenance worker tests the connections.
@@ -236,6 +237,26 @@ reject_degraded_target(const QuorumView *view, const char *name)
 }
 
 /*
+ * Raise an error if this leader would not survive the restart that follows a handover.  An invalid
+ * configuration is no obstacle, because the postmaster is then kept (hazard H242).  A leader with a
+ * fault must hand over in any case.
+ */
+static void
+reject_fatal_restart(const QuorumView *view, const char *name)
+{
+	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
+	char		problem[QUORUM_REASON_SIZE];
+
+	if (self != NULL && (self->lacks & QUORUM_DEGRADED_CURABLE) == 0 &&
+		!pgq_local_probe_test_data_directory(problem))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("switchover refused: the current leader could not start again afterwards"),
+				 errdetail("%s", problem),
+				 errhint("Correct that problem first. " SKIP_CHECK_HINT, name)));
+}
+
+/*
  * Validate or choose the member that takes over in a switchover, and raise an error if there is no
  * usable one.  Called in a backend on the leader.
  *
@@ -249,6 +270,8 @@ pgq_switchover_choose_target(const QuorumView *view, char *name)
 		return;
 	reject_degraded_target(view, name);
 	choose_connectable_target(view, name);
+	if (name[0] != '\0')
+		reject_fatal_restart(view, name);
 }
 
 /*

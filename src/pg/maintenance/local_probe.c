@@ -2,13 +2,14 @@
  * local_probe.c
  *	  Test whether this server could restart, be rewound, be cloned and be the source of a clone.
  *
- * The quorum worker tests only what it can without blocking before it starts one of these
- * operations.  We repeat those tests, and add the ones that run programs or read many files.
+ * Before the quorum worker starts one of these operations, it runs only the quick tests.  We repeat
+ * them, and add those that take longer or read many files.
  *
  * No test loads another library.  Its initialization could remove the running server's work files,
  * or wait for an external service.
  *
- * Runs in the maintenance worker, as a part of each probe (peer_connection_probe.c).
+ * Runs in the maintenance worker, as a part of each probe (peer_connection_probe.c).  The test of a
+ * restart also runs in the process that is about to request one.
  */
 #include "postgres.h"
 
@@ -21,13 +22,11 @@
 #include "miscadmin.h"
 #include "storage/fd.h"
 
-#include "base/config_file.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/program.h"
 #include "base/try_catch.h"
 #include "blocking_tasks_and_probes.h"
-#include "core/quorum_members.h"
 #include "datadir/rejoin_data_files.h"
 #include "health/health.h"
 #include "net/state.h"
@@ -67,8 +66,8 @@ test_directory(const char *name, char *problem)
 }
 
 /* Repeat the health probe's test, which records damage after two failures in a row. */
-static bool
-test_startup_files(char *problem)
+static void
+inspect_startup_files(void)
 {
 	StartTransactionCommand();
 	pgq_damage_update_from_startup_files();
@@ -78,18 +77,18 @@ test_startup_files(char *problem)
 		pgq_damage_update_from_startup_files();
 	}
 	CommitTransactionCommand();
-	return !pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_STARTUP_FILE, problem);
 }
 
-static bool
-test_data_directory(char *problem)
+/* Test that recovery could run in the data directory.  Keeping the postmaster does not avoid that. */
+bool
+pgq_local_probe_test_data_directory(char *problem)
 {
 	static const char *const others[] = {
 		".", "pg_quorum", "pg_logical/mappings", "pg_logical/snapshots", "pg_multixact/members",
 		"pg_multixact/offsets", "pg_wal/archive_status"
 	};
 	static const char *const misleading_files[] = {RECOVERY_SIGNAL_FILE, BACKUP_LABEL_FILE};
-	bool		usable = test_startup_files(problem);
+	bool		usable = !pgq_damage_get_detail_if_recorded(PGQ_DAMAGE_STARTUP_FILE, problem);
 
 	for (int i = 0; usable && i < (int) lengthof(misleading_files); i++)
 		usable = !pgq_file_is_visible(misleading_files[i]) ||
@@ -106,11 +105,11 @@ test_state_file(char *problem)
 {
 	char		why[QUORUM_REASON_SIZE];
 
-	for (int reads = 1; pgq_state_verify(why) != PGQ_MEMBER; reads++)
+	for (int reads = 1; pgq_is_member() && pgq_state_verify(why) != PGQ_MEMBER; reads++)
 	{
 		if (reads == STATE_READS)
 			return pgq_because(problem, "%s; a switchover writes pg_quorum/state again", why);
-		pgq_program_pause(STATE_REREAD_MS);
+		pg_usleep(STATE_REREAD_MS * 1000L);
 	}
 	return true;
 }
@@ -165,37 +164,7 @@ test_timeline_history(char *problem)
 		pgq_because(problem, "could not read \"%s\": %m; copy it from another member", path);
 }
 
-/* Test that the next start would not move the quorum port away from where the others connect. */
-static bool
-test_next_address(char *problem)
-{
-	static QuorumView view;
-	const char *next = pgq_config_get_next_start_string(pgq_config_read_files(), "quorum.address", NULL);
-	const QuorumMemberView *self = pgq_shmem_copy_view(&view) ?
-		quorum_view_find(&view, view.node_id) : NULL;
-	char		host[QUORUM_HOST_SIZE];
-	uint16		port;
-
-	if (self == NULL || next == NULL || strcmp(next, pgq_address) == 0 ||
-		!pgq_guc_split_address(next, host, &port) || port == self->member.quorum_port)
-		return true;
-	return pgq_because(problem, "quorum.address will be \"%.60s\", but the other members connect to port %u",
-					   next, self->member.quorum_port);
-}
-
 /* ---- programs ---- */
-
-/* Describe how a program has failed, whose last line of output was "line".  Returns false. */
-static bool
-describe_failure(const char *name, PgqProgramOutcome outcome, const char *line, char *problem)
-{
-	char		path[MAXPGPATH];
-
-	if (!pgq_program_find(name, path))
-		return pgq_because(problem, "could not execute program \"%s\": %m", name);
-	return pgq_because(problem, "program \"%s\" %s%s%s", name, outcome == PGQ_PROGRAM_FAILED ? "fails" : "hangs",
-					   line[0] != '\0' ? ": " : "", line);
-}
 
 /* Test that a client program runs, and is of this major version. */
 static bool
@@ -207,46 +176,42 @@ test_client_program(const char *name, char *problem)
 	const char *version = strchr(line, ')');
 
 	if (outcome != PGQ_PROGRAM_SUCCEEDED)
-		return describe_failure(name, outcome, line, problem);
+		return pgq_preflight_describe_program(name, outcome, line, problem);
 	return (version != NULL && atoi(version + 1) == PG_MAJORVERSION_NUM) ||
 		pgq_because(problem, "program \"%s\" is not of PostgreSQL " PG_MAJORVERSION, name);
 }
 
-static bool
-test_trial_start(char *problem)
-{
-	char		line[QUORUM_REASON_SIZE];
-	PgqProgramOutcome outcome = pgq_preflight_run_trial_start(line);
-	char	   *value;
-
-	if (outcome == PGQ_PROGRAM_SUCCEEDED)
-		return true;
-
-	/* The message may end with the value of a setting, which must not reach the HTTP port. */
-	if ((value = strstr(line, "\": \"")) != NULL)
-		value[1] = '\0';
-	return describe_failure("postgres", outcome, line, problem);
-}
-
 /* ---- all tests ---- */
 
-/* Callback for pgq_try_catch().  "problem" is emptied if the configuration allows a start. */
-static void
-test_configuration(void *problem)
+/*
+ * Return true if this server could start again and rejoin its cluster.  Otherwise "problem"
+ * (QUORUM_REASON_SIZE bytes) receives the reason.  The readiness test reports the result, and every
+ * voluntary restart depends on it.  Runs a program; must not be called in the postmaster.
+ */
+bool
+pgq_local_probe_can_restart(char *problem)
 {
-	if (pgq_preflight_can_start(problem) && test_secret_file(problem))
+	return pgq_preflight_try_start(problem) == PGQ_PROGRAM_SUCCEEDED && test_secret_file(problem) &&
+		pgq_local_probe_test_data_directory(problem) && test_state_file(problem);
+}
+
+/* Callback for pgq_try_catch().  "problem" is emptied if this server could restart. */
+static void
+test_restart(void *problem)
+{
+	if (pgq_local_probe_can_restart(problem))
 		*(char *) problem = '\0';
 }
 
 /*
- * Run the tests that start no program, and fill in the blockers of *result.  Can also be called in
- * a backend.  A delayed standby is never rewound, and quorum.auto_clone = off is the operator's
+ * Run the tests that are also possible in a backend, and fill in the blockers of *result.
+ * A delayed standby is never rewound, and quorum.auto_clone = off is the operator's
  * decision.
  */
 void
 pgq_local_probe_run_basic_tests(PgqProbeResult *result)
 {
-	const ErrorData *error = pgq_try_catch(test_configuration, result->restart_blocker);
+	const ErrorData *error = pgq_try_catch(test_restart, result->restart_blocker);
 
 	if (error != NULL)
 		strlcpy(result->restart_blocker, error->message, QUORUM_REASON_SIZE);
@@ -261,10 +226,8 @@ pgq_local_probe_run_basic_tests(PgqProbeResult *result)
 void
 pgq_local_probe_run_all_tests(PgqProbeResult *result)
 {
+	inspect_startup_files();
 	pgq_local_probe_run_basic_tests(result);
-	if (result->restart_blocker[0] == '\0' && test_data_directory(result->restart_blocker) &&
-		test_state_file(result->restart_blocker) && test_next_address(result->restart_blocker))
-		(void) test_trial_start(result->restart_blocker);
 	if (result->rewind_blocker[0] == '\0' && !pgq_shared->is_delayed &&
 		test_timeline_history(result->rewind_blocker) &&
 		test_client_program("psql", result->rewind_blocker))

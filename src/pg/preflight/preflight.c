@@ -8,7 +8,8 @@
  * The checks cover common operator mistakes.  This file checks syntax, setting names and values,
  * pg_hba.conf and the permissions of the data directory.  preflight_settings_fit_host.c checks
  * settings against each other and the host, preflight_libraries_and_ssl.c checks libraries and
- * certificates, and preflight_binary.c checks the installed postgres executable.
+ * certificates, and preflight_binary.c checks the installed postgres executable.  Finally, a new
+ * postmaster reads the files.
  *
  * A refusal keeps a former leader from rejoining, so a check passes in case of doubt.  A value that
  * only locks clients out is refused when it is changed, and at no other time.
@@ -30,24 +31,104 @@
 #include "base/compat.h"
 #include "base/config_file.h"
 #include "base/files.h"
+#include "base/guc.h"
 #include "base/libpq_backend.h"
-#include "core/quorum_types.h"
+#include "core/quorum_members.h"
 #include "preflight.h"
 
+#define TRIAL_VALID_US	UINT64CONST(1000000)
+
+static PgqProgramOutcome run_trial_start(char *last_line);
 static bool check_all_settings(const ConfigVariable *changes, char *problem);
 static bool is_overridden_by_later_line(const ConfigVariable *setting);
 static bool check_setting_value(const ConfigVariable *setting, char *problem);
 static bool check_datadir_permissions(char *problem);
 
+/* Test that the next start would not move the quorum port away from where the others connect. */
+static bool
+check_next_address(char *problem)
+{
+	static QuorumView view;
+	const char *next = pgq_config_get_next_start_string(pgq_config_read_files(), "quorum.address", NULL);
+	const QuorumMemberView *self = pgq_shmem_copy_view(&view) ?
+		quorum_view_find(&view, view.node_id) : NULL;
+	char		host[QUORUM_HOST_SIZE];
+	uint16		port;
+
+	if (self == NULL || next == NULL || strcmp(next, pgq_address) == 0 ||
+		!pgq_guc_split_address(next, host, &port) || port == self->member.quorum_port)
+		return true;
+	return pgq_because(problem, "quorum.address will be \"%.60s\", but the other members connect to port %u",
+					   next, self->member.quorum_port);
+}
+
+/* Describe how a program has failed, whose last line of output was "line".  Returns false. */
+bool
+pgq_preflight_describe_program(const char *name, PgqProgramOutcome outcome, const char *line,
+							   char *problem)
+{
+	char		path[MAXPGPATH];
+
+	if (!pgq_program_find(name, path))
+		return pgq_because(problem, "could not execute program \"%s\": %m", name);
+	return pgq_because(problem, "program \"%s\" %s%s%s", name, outcome == PGQ_PROGRAM_FAILED ? "fails" : "hangs",
+					   line[0] != '\0' ? ": " : "", line);
+}
+
 /*
- * Return true if this server could start again with the current configuration files and the
- * installed postgres executable.  Otherwise "problem" (QUORUM_REASON_SIZE bytes) receives the first
- * problem.  Must not be called in the postmaster.
+ * Run a trial start, which finds what this process has cached, such as a time zone whose file is
+ * gone.  A success holds for a moment, because one restart asks several times.
+ */
+static PgqProgramOutcome
+check_trial_start(char *problem)
+{
+	static uint64 valid_until = 0;
+	char		line[QUORUM_REASON_SIZE];
+	PgqProgramOutcome outcome;
+	char	   *value;
+
+	if (pgq_now_mono() < valid_until)
+		return PGQ_PROGRAM_SUCCEEDED;
+	outcome = run_trial_start(line);
+
+	/* The message may end with the value of a setting, which must not reach the HTTP port. */
+	if ((value = strstr(line, "\": \"")) != NULL)
+		value[1] = '\0';
+	if (outcome == PGQ_PROGRAM_SUCCEEDED)
+		valid_until = pgq_now_mono() + TRIAL_VALID_US;
+	else
+		(void) pgq_preflight_describe_program("postgres", outcome, line, problem);
+	return outcome;
+}
+
+/*
+ * Test whether a new postmaster could start with the current configuration files and the installed
+ * PostgreSQL.  Unless that succeeds, "problem" (QUORUM_REASON_SIZE bytes) receives the first problem.
+ * A timeout proves nothing, because the host may only be slow.  Must not be called in the postmaster.
+ */
+PgqProgramOutcome
+pgq_preflight_try_start(char *problem)
+{
+	MemoryContext context = AllocSetContextCreate(TopMemoryContext, "preflight", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext previous = MemoryContextSwitchTo(context);
+	PgqProgramOutcome outcome = PGQ_PROGRAM_FAILED;
+
+	if (pgq_preflight_check_config(NULL, problem) && pgq_preflight_check_binary(problem) &&
+		check_next_address(problem))
+		outcome = check_trial_start(problem);
+	MemoryContextSwitchTo(previous);
+	MemoryContextDelete(context);
+	return outcome;
+}
+
+/*
+ * Return false if pgq_preflight_try_start() fails, so that the running postmaster must be kept.  This
+ * decides about restarts that cannot be avoided; for the others, see pgq_local_probe_can_restart().
  */
 bool
 pgq_preflight_can_start(char *problem)
 {
-	return pgq_preflight_check_config(NULL, problem) && pgq_preflight_check_binary(problem);
+	return pgq_preflight_try_start(problem) != PGQ_PROGRAM_FAILED;
 }
 
 /*
@@ -180,8 +261,8 @@ check_next_hba_file(const ConfigVariable *settings, char *problem)
  * Have a new postmaster read the configuration files; see pgq_program_try().  "postgres -C" exits
  * before it locks the data directory or loads a library, unless it must compute the setting.
  */
-PgqProgramOutcome
-pgq_preflight_run_trial_start(char *last_line)
+static PgqProgramOutcome
+run_trial_start(char *last_line)
 {
 	const char *const arguments[] = {"-C", "port", "-D", DataDir, psprintf("--data_directory=%s", DataDir),
 	psprintf("--config_file=%s", ConfigFileName), "--log_line_prefix=", "--log_error_verbosity=terse", NULL};
@@ -270,7 +351,7 @@ check_setting_value(const ConfigVariable *setting, char *problem)
 
 	/* Some check hooks consult the session or other settings, so a new postmaster decides. */
 	return (source == PGC_S_FILE && IsUnderPostmaster &&
-			pgq_preflight_run_trial_start(ignored) != PGQ_PROGRAM_FAILED) ||
+			run_trial_start(ignored) != PGQ_PROGRAM_FAILED) ||
 		pgq_because(problem, "line %d of %s: %s has an invalid value", setting->sourceline,
 					base_name(setting->filename), setting->name);
 }

@@ -22,12 +22,14 @@
 
 /* ---- preflight.c -------------------------------------------------- */
 
+extern PgqProgramOutcome pgq_preflight_try_start(char *problem);
 extern bool pgq_preflight_can_start(char *problem);
 
 extern bool pgq_preflight_check_config(const ConfigVariable *changes, char *problem);
 
 extern bool pgq_preflight_check_hba(const char *path, char *problem);
-extern PgqProgramOutcome pgq_preflight_run_trial_start(char *last_line);
+extern bool pgq_preflight_describe_program(const char *name, PgqProgramOutcome outcome,
+										   const char *line, char *problem);
 extern bool pgq_preflight_try_value(const char *name, const char *value, GucSource source,
 									int elevel);
 

@@ -242,14 +242,15 @@ static bool is_promotable_cached(const QuorumFacts *facts);
 
 /*
  * Return true if a handover to a preferred member should wait, because of a rolling restart, a
- * logical slot that would be lost, or a running base backup (rule G6).  We read the walsenders
- * without locks; a concurrent change is noticed by the next call.
+ * logical slot that would be lost, a running base backup, or because this server could not start
+ * again (rule G6).  We read without locks; a concurrent change is noticed by the next call.
  */
 static bool
 switchover_would_disrupt_work(void)
 {
 	bool		occupied = !RecoveryInProgress() &&
-		(pgq_features_rolling_restart_is_active() || pgq_logical_is_bound());
+		(pgq_features_rolling_restart_is_active() || pgq_logical_is_bound() ||
+		 pgq_shared->probe_result.restart_blocker[0] != '\0');
 
 	for (int i = 0; i < max_wal_senders && !occupied; i++)
 	{
