@@ -53,6 +53,14 @@ like(
 	'a secret that others can read: quorum.check() says so before a restart');
 chmod 0600, $cluster->secret_file($cluster->leader);
 
+# Keeping the postmaster does not help against this file, so no voluntary restart may begin.
+my $label = $cluster->leader->data_dir . '/backup_label';
+append_to_file($label, 'x');
+like($cluster->ask($cluster->leader, "SELECT quorum.$_") // $cluster->{last_error},
+	qr/start.*contains a file "backup_label"/s, "a stray backup_label: $_ is refused")
+  for 'switchover()', "settings_try('{}', '{}')";
+unlink $label;
+
 # ---- invalid settings that are pending a restart -------------------------------------------------
 
 for my $case (
@@ -82,6 +90,7 @@ for my $case (
 		qr/max_connections is 100, and 100 are reserved/
 	],
 	[ 'an address without a port', "quorum.address = '127.0.0.1'", qr/quorum\.address is not valid/ ],
+	[ 'another quorum port', "quorum.address = '127.0.0.1:1'", qr/but the other members connect to port/ ],
 	[ 'a recovery target', "recovery_target_time = '2020-01-01 00:00:00'", qr/a recovery target is set/ ],
 	[ 'fewer slots than there are', 'max_replication_slots = 4', qr/max_replication_slots is 4, and 5 are needed/ ])
 {
@@ -100,6 +109,14 @@ for my $case (
 	unlink($_), append_to_file($_, $saved{$_}) for keys %saved;
 	$_->reload for $cluster->nodes;
 }
+
+# Each of these values is valid in a process that has not loaded the other, so only a new postmaster rejects them.
+my $conf = $cluster->leader->data_dir . '/postgresql.conf';
+my $valid = slurp_file($conf);
+append_to_file($conf, "log_statement_stats = on\nlog_parser_stats = on\n");
+depose('settings that exclude each other', qr/fail to start again.*(?:"postgres" fails|log_parser_stats)/);
+write_file($conf, $valid);
+$_->reload for $cluster->nodes;
 is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} has run all the time")
   for $cluster->nodes;
 

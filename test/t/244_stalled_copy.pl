@@ -1,0 +1,52 @@
+# Test that a copy is begun again if its session on the source hangs, but not while it waits for a long checkpoint.
+
+use QuorumTest;
+use QuorumByCommand qw(:DEFAULT must);
+use QuorumProcesses;
+
+sub pid_where { return ask(1, "SELECT pid FROM pg_stat_activity WHERE $_[0]") }
+
+# Run pg_quorum until the leader's session for its copy waits for a checkpoint, and then call $meanwhile with the
+# PIDs of that session and the suspended checkpointer.  Returns the command's output, followed by its exit code.
+sub copy_with
+{
+	my ($meanwhile, @words) = @_;
+	my $checkpointer = pid_where("backend_type = 'checkpointer'");
+
+	wait_until('a later second',
+		sub { ask(1, q{SELECT now() > checkpoint_time + '1 s' FROM pg_control_checkpoint()}) eq 't' });
+	QuorumProcesses::suspend($checkpointer);
+	my $command = IPC::Run::start([ 'pg_quorum', @words ], '<', \'', '>&', \my $said, IPC::Run::timeout(300));
+	my $session = wait_until('the copy', sub { pid_where("wait_event ~ '^Checkpoint(Start|Done)'") });
+
+	$meanwhile->($session, $checkpointer);
+	kill 'CONT', $checkpointer;
+	$command->finish;
+	kill 'CONT', $session;
+	wait_until('the end of the session', sub { !QuorumProcesses::runs($session) });
+	return $said . $command->result;
+}
+
+sub hang { return QuorumProcesses::suspend($_[0]) }
+
+must('pg_quorum', 'init', '--initdb', place(1), @settings, qw(--allow=127.0.0.1/32 --set=log_statement=all),
+	"--token-file=$token");
+like(
+	copy_with(\&hang, 'join', place(2), @settings, '--kind=learner', "\@$token"),
+	qr/no progress for 45 s.*^copying n1 .*is now a learner\n0\z/ms,
+	'join copies again if its session hangs');
+
+my @clone = ('rejoin', '--clone', '--yes', '-D', directory(2));
+copy_with(\&hang, @clone);
+ok(wait_until('the clone', sub { log_of(2) =~ /no progress for 45 s.*was cloned and is following/s }),
+	'so does a member that clones itself');
+
+my @offsets = map { length log_of($_) } 1, 2;
+my $await_limit = sub {
+	wait_until('the limit', sub { log_of(1, $offsets[0]) =~ /SELECT EXISTS .*CheckpointerMain/ });
+	wait_until('its next probe', sub { log_of(1, $offsets[0]) =~ /CheckpointerMain.*pg_is_in_recovery/s });
+};
+like(copy_with($await_limit, @clone), qr/\n0\z/, 'a clone waits for a long checkpoint');
+unlike(log_of(2, $offsets[1]), qr/no progress/, '... which counts as progress');
+
+done_testing();
