@@ -19,8 +19,7 @@
 #include "processes.h"
 
 #define SAMPLE_INTERVAL_US		UINT64CONST(1000000)
-#define FIRST_LIMIT_SECONDS		45
-#define LIMIT_RAISES_MAX		3	/* each one multiplies the limit by four */
+#define FIRST_LIMIT_SECONDS		45	/* each retry multiplies it by four */
 
 /*
  * True while a base backup waits for its checkpoint.  A session that hangs during that wait keeps
@@ -65,7 +64,7 @@ pgq_copy_progress_stalled_seconds(PgqCopyProgress *progress, pid_t pid)
 	char		state;
 	uint64		activity;
 	uint64		now = pgq_now_mono();
-	int			limit = FIRST_LIMIT_SECONDS << 2 * Min(progress->failures, LIMIT_RAISES_MAX);
+	int			limit = FIRST_LIMIT_SECONDS << 2 * Min(progress->failures, PGQ_COPY_RETRIES_MAX);
 
 	if (now - progress->sampled_at < SAMPLE_INTERVAL_US)
 		return 0;

@@ -5,11 +5,16 @@
 #ifndef PGQ_COPY_PROGRESS_H
 #define PGQ_COPY_PROGRESS_H
 
+/* How often a copy from the last possible source is repeated after it has stalled. */
+#define PGQ_COPY_RETRIES_MAX	3
+
+#define PGQ_COPY_STALLED_TEXT	"the copy has made no progress"
+
 /* What is known about one run of a program.  The caller sets the first four fields. */
 typedef struct PgqCopyProgress
 {
 	const char *directory;		/* the data directory that it writes */
-	int			failures;		/* attempts that may have stalled, including this one once it has */
+	int			failures;		/* earlier attempts; incremented if this one stalls */
 
 	/* Run a query on the source, and return true if its result is "t". */
 	bool		(*is_true_on_source) (const void *source, const char *sql);

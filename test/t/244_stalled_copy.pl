@@ -7,7 +7,7 @@ use QuorumProcesses;
 sub pid_where { return ask(1, "SELECT pid FROM pg_stat_activity WHERE $_[0]") }
 
 # Run pg_quorum until the leader's session for its copy waits for a checkpoint, and then call $meanwhile with the
-# PIDs of that session and the suspended checkpointer.  Returns the command's output, followed by its exit code.
+# PIDs of that session and the suspended checkpointer.  Returns the command's output, followed by its outcome.
 sub copy_with
 {
 	my ($meanwhile, @words) = @_;
@@ -21,10 +21,10 @@ sub copy_with
 
 	$meanwhile->($session, $checkpointer);
 	kill 'CONT', $checkpointer;
-	$command->finish;
+	my $outcome = $command->finish ? 'success' : 'failure';
 	kill 'CONT', $session;
 	wait_until('the end of the session', sub { !QuorumProcesses::runs($session) });
-	return $said . $command->result;
+	return $said . $outcome;
 }
 
 sub hang { return QuorumProcesses::suspend($_[0]) }
@@ -33,7 +33,7 @@ must('pg_quorum', 'init', '--initdb', place(1), @settings, qw(--allow=127.0.0.1/
 	"--token-file=$token");
 like(
 	copy_with(\&hang, 'join', place(2), @settings, '--kind=learner', "\@$token"),
-	qr/no progress for 45 s.*^copying n1 .*is now a learner\n0\z/ms,
+	qr/no progress for 45 s.*^copying n1 .*is now a learner\nsuccess\z/ms,
 	'join copies again if its session hangs');
 
 my @clone = ('rejoin', '--clone', '--yes', '-D', directory(2));
@@ -46,7 +46,7 @@ my $await_limit = sub {
 	wait_until('the limit', sub { log_of(1, $offsets[0]) =~ /SELECT EXISTS .*CheckpointerMain/ });
 	wait_until('its next probe', sub { log_of(1, $offsets[0]) =~ /CheckpointerMain.*pg_is_in_recovery/s });
 };
-like(copy_with($await_limit, @clone), qr/\n0\z/, 'a clone waits for a long checkpoint');
+like(copy_with($await_limit, @clone), qr/success\z/, 'a clone waits for a long checkpoint');
 unlike(log_of(2, $offsets[1]), qr/no progress/, '... which counts as progress');
 
 done_testing();

@@ -114,7 +114,7 @@ for my $case (
 my $conf = $cluster->leader->data_dir . '/postgresql.conf';
 my $valid = slurp_file($conf);
 append_to_file($conf, "log_statement_stats = on\nlog_parser_stats = on\n");
-depose('settings that exclude each other', qr/fail to start again.*(?:"postgres" fails|log_parser_stats)/);
+depose('settings that exclude each other', qr/fail to start again.*log_parser_stats/);
 write_file($conf, $valid);
 $_->reload for $cluster->nodes;
 is($cluster->postmaster_pid($_), $pid{ $_->{quorum_name} }, "$_->{quorum_name} has run all the time")

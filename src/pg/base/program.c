@@ -165,10 +165,12 @@ pgq_program_run(const char *name, const char *const *arguments, const PgqProgram
 	return pgq_program_finish(&program, server, line, arg);
 }
 
+/* The line before PostgreSQL's summary of a configuration file names the setting. */
 static void
 keep_last_line(const char *line, void *last)
 {
-	strlcpy(last, line, QUORUM_REASON_SIZE);
+	if (*(char *) last == '\0' || strstr(line, "\" contains errors") == NULL)
+		strlcpy(last, line, QUORUM_REASON_SIZE);
 }
 
 PgqProgramOutcome
@@ -441,7 +443,7 @@ end_if_stalled(const char *name, pid_t pid, PgqCopyProgress *progress, PgqProgra
 	if (seconds == 0)
 		return;
 	(void) kill(-pid, SIGKILL);
-	line(psprintf("%s: error: it has made no progress for %d s", name, seconds), arg);
+	line(psprintf("%s: error: " PGQ_COPY_STALLED_TEXT " for %d s", name, seconds), arg);
 }
 
 /* Returns how much of the text waits for the rest of its line. */

@@ -322,6 +322,7 @@ pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqCloneLinks *linke
 {
 	PgqSource	leader = {0};
 	PgqCloneSources sources;
+	int			retries = 0;
 
 	/* it may have lost its term since it was found */
 	if (!pgq_clone_find_leader(journal, hard, journal->term, &linked->source_tablespaces, why) ||
@@ -349,6 +350,8 @@ pgq_clone(PgqJournal *journal, const QuorumHardState *hard, PgqCloneLinks *linke
 			ereport(LOG,
 					(errmsg("quorum: could not clone from %s, trying %s instead: %s", sources.members[i]->name,
 							sources.members[i + 1]->name, why)));
+		else if (strstr(why, PGQ_COPY_STALLED_TEXT) != NULL && retries++ < PGQ_COPY_RETRIES_MAX)
+			i--;
 	}
 	return false;
 }
