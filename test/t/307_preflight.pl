@@ -61,6 +61,14 @@ like($cluster->ask($cluster->leader, "SELECT quorum.$_") // $cluster->{last_erro
   for 'switchover()', "settings_try('{}', '{}')";
 unlink $label;
 
+# The catalog is edited, because ALTER ROLE accepts only the time zones that this host has.
+$cluster->leader->safe_psql('postgres',
+	q{ALTER DATABASE template1 SET timezone = 'UTC'; UPDATE pg_db_role_setting SET setconfig = '{TimeZone=Old/Edo}' WHERE setdatabase = 1}
+);
+like(check(), qr{has TimeZone = \W+Old/Edo\W+ which is invalid}, 'the time zone of a database is gone: likewise');
+$cluster->leader->safe_psql('postgres', 'ALTER DATABASE template1 RESET ALL');
+unlike(check(), qr/could not start again/, '... until the setting is removed');
+
 # ---- invalid settings that are pending a restart -------------------------------------------------
 
 for my $case (

@@ -19,12 +19,15 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
+#include "fmgr.h"
 #include "miscadmin.h"
 #include "storage/fd.h"
+#include "utils/varlena.h"
 
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/program.h"
+#include "base/role_settings_scan.h"
 #include "base/try_catch.h"
 #include "blocking_tasks_and_probes.h"
 #include "datadir/rejoin_data_files.h"
@@ -164,6 +167,66 @@ test_timeline_history(char *problem)
 		pgq_because(problem, "could not read \"%s\": %m; copy it from another member", path);
 }
 
+/* ---- settings of databases and roles ---- */
+
+typedef struct RoleSettingsTest
+{
+	char	   *problem;
+	char	   *missing_library;
+	bool		has_library_path;	/* a database or role has its own, so a library may be there */
+} RoleSettingsTest;
+
+/*
+ * Callback of pgq_role_settings_scan(): record in "arg" if this host lacks what the value names.
+ * Other settings are valid on every member or on none, or can be tested only in a real session.  Any
+ * user can name a locale by a path that exists only for a while, so such a value is ignored.
+ */
+static void
+test_role_setting(const char *name, const char *value, GucSource source, void *arg)
+{
+	static const char *const names[] = {
+		"TimeZone", "timezone_abbreviations", "lc_messages", "lc_monetary", "lc_numeric", "lc_time",
+		"max_stack_depth", "default_toast_compression", "wal_compression"
+	};
+	RoleSettingsTest *test = arg;
+	List	   *libraries = NIL;
+	ListCell   *cell;
+
+	test->has_library_path |= pg_strcasecmp(name, "dynamic_library_path") == 0;
+	if (pg_strcasecmp(name, "session_preload_libraries") == 0)
+		(void) SplitDirectoriesString(pstrdup(value), ',', &libraries);
+	foreach(cell, libraries)
+	{
+		if (!pgq_library_exists(lfirst(cell), Dynamic_library_path))
+			test->missing_library = lfirst(cell);
+	}
+	if (strncmp(name, "lc_", 3) == 0 && strchr(value, '/') != NULL)
+		return;
+	for (size_t i = 0; i < lengthof(names); i++)
+	{
+		if (pg_strcasecmp(name, names[i]) == 0 && !pgq_preflight_try_value(name, value, PGC_S_TEST, DEBUG1))
+			(void) pgq_because(test->problem, "a database or role has %s = \"%s\", which is invalid on this host", name, value);
+	}
+}
+
+/*
+ * A session continues with another value instead of an invalid one, and fails without a library.  The
+ * catalog can be read only in a transaction.
+ */
+static bool
+test_role_settings(char *problem)
+{
+	char		invalid[QUORUM_REASON_SIZE] = "";
+	RoleSettingsTest test = {.problem = invalid};
+
+	if (IsTransactionState())
+		pgq_role_settings_scan(PGQ_ANY_OID, PGQ_ANY_OID, test_role_setting, &test);
+	if (test.missing_library != NULL && !test.has_library_path)
+		return pgq_because(problem, "a database or role preloads \"%s\", which is not installed here",
+						   test.missing_library);
+	return invalid[0] == '\0' || pgq_because(problem, "%s", invalid);
+}
+
 /* ---- programs ---- */
 
 /* Test that a client program runs, and is of this major version. */
@@ -192,7 +255,8 @@ bool
 pgq_local_probe_can_restart(char *problem)
 {
 	return pgq_preflight_try_start(problem) == PGQ_PROGRAM_SUCCEEDED && test_secret_file(problem) &&
-		pgq_local_probe_test_data_directory(problem) && test_state_file(problem);
+		pgq_local_probe_test_data_directory(problem) && test_state_file(problem) &&
+		test_role_settings(problem);
 }
 
 /* Callback for pgq_try_catch().  "problem" is emptied if this server could restart. */
@@ -228,6 +292,10 @@ pgq_local_probe_run_all_tests(PgqProbeResult *result)
 {
 	inspect_startup_files();
 	pgq_local_probe_run_basic_tests(result);
+	StartTransactionCommand();
+	if (result->restart_blocker[0] == '\0')
+		(void) test_role_settings(result->restart_blocker);
+	CommitTransactionCommand();
 	if (result->rewind_blocker[0] == '\0' && !pgq_shared->is_delayed &&
 		test_timeline_history(result->rewind_blocker) &&
 		test_client_program("psql", result->rewind_blocker))

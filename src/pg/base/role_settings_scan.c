@@ -5,7 +5,7 @@
  * The proxy needs the settings of a role and a database during authentication.  PostgreSQL cannot
  * open pg_db_role_setting at that point, because the catalog's description is in the pg_class of a
  * database.  We therefore read its pages directly, as CREATE DATABASE reads the pg_class of its
- * template.  Runs in a backend, inside a transaction.
+ * template.  The maintenance worker has no database either.  Runs inside a transaction.
  */
 #include "postgres.h"
 
@@ -24,8 +24,8 @@
 #include "utils/relmapper.h"
 #include "utils/snapmgr.h"
 
-#include "base/compat.h"
-#include "proxy.h"
+#include "compat.h"
+#include "role_settings_scan.h"
 
 /* A row of pg_db_role_setting and a row of its TOAST table have the same physical layout. */
 typedef struct RawRow
@@ -136,8 +136,8 @@ fetch_toasted_value(const char *stored, Snapshot snapshot)
 static bool
 applies_to_login(const uint32 *key, const uint32 *wanted)
 {
-	return (key[0] == InvalidOid || key[0] == wanted[0]) &&
-		(key[1] == InvalidOid || key[1] == wanted[1]);
+	return (key[0] == InvalidOid || key[0] == wanted[0] || wanted[0] == PGQ_ANY_OID) &&
+		(key[1] == InvalidOid || key[1] == wanted[1] || wanted[1] == PGQ_ANY_OID);
 }
 
 /*
