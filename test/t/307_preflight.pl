@@ -143,7 +143,17 @@ like(
 	qr/the server would fail to start again: line \d+ of pg_hba\.conf/,
 	'... and the reason comes to the leader');
 unlink $hba;
-append_to_file($hba, $right);
+append_to_file($hba, "host replication all all reject\n$right");
+$new->reload;
 ok(defined $cluster->ask($cluster->leader, $add, timeout => 60), '... until that is corrected');
+
+# It rejects the streams of the others, which test a new voter at once.
+for my $node ($cluster->nodes)
+{
+	like_eventually(
+		sub { $cluster->ask($node, 'SELECT quorum.health(), reason FROM quorum.status') },
+		qr/^degraded\|could not follow the next leader: n4: .*pg_hba\.conf rejects/,
+		"$node->{quorum_name} finds that it could not follow the new voter");
+}
 
 done_testing();

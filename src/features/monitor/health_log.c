@@ -77,6 +77,7 @@ choose_problem_for_peers(const QuorumView *view, const PgqHealthReport *report)
 		const PgqProblem *problem = &report->problems[i];
 
 		if (problem->member == NULL || problem->kind == PGQ_PROBLEM_UNREACHABLE ||
+			problem->kind == PGQ_PROBLEM_UNTESTED ||
 			(member_problem.member != QUORUM_NO_NODE && problem->member != report->leader))
 			continue;
 		pgq_reason_set(&member_problem, problem->kind, "%s", problem->text);
@@ -232,8 +233,11 @@ pgq_log_cluster_health_if_changed(const QuorumView *view)
 	record_unreadable_archive(view, kind, reason.text);
 	own_problem = member_problem = (QuorumReason) {0};
 
-	/* A certificate problem comes from QuorumFacts.reason; copied back, it would never end. */
-	if (pgq_problem_degrades_member(kind) && kind != PGQ_PROBLEM_UNFOLLOWABLE)
+	/*
+	 * A certificate problem comes from QuorumFacts.reason; copied back, it would never end.  The
+	 * report of a pending probe would arrive after its end, and degrade a healthy cluster.
+	 */
+	if (pgq_problem_degrades_member(kind) && kind != PGQ_PROBLEM_UNFOLLOWABLE && kind != PGQ_PROBLEM_UNTESTED)
 		own_problem = reason;
 	if (view->role != QUORUM_ROLE_LEADER || !pgq_gate_is_open())
 		return;

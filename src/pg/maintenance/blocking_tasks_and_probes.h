@@ -26,9 +26,17 @@
 #define PGQ_TASK_PROBE_BEST				128	/* find a usable successor before a planned stop */
 #define PGQ_TASK_REQUEST_PROBES			256	/* have the other members probe too */
 
+/* Further flags in pgq_shared->probe_soon. */
+#define PGQ_PROBE_AWAITED				512 /* a voter is new or has moved, and was not probed yet */
+#define PGQ_PROBE_INCONCLUSIVE			1024	/* a member was starting, or had no free walsender */
+
 extern bool pgq_maintenance_worker_start(int tasks, BackgroundWorkerHandle **handle);
 
 extern void pgq_maintenance_worker_start_if_due(void);
+
+extern void pgq_maintenance_watch_voters(const QuorumView *view);
+
+extern bool pgq_maintenance_awaits_probe(void);
 
 extern void pgq_maintenance_probe_soon(void);
 
@@ -58,6 +66,8 @@ typedef enum PgqProbeScope
 	PGQ_PROBE_SCOPE_ROTATING,	/* different members on each run */
 	PGQ_PROBE_SCOPE_ALL
 } PgqProbeScope;
+
+extern bool pgq_connection_probe_applies_to(const QuorumMemberView *member);
 
 extern void pgq_connection_probe_members_and_publish(PgqProbeScope scope);
 

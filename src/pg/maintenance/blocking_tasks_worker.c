@@ -176,6 +176,12 @@ restore_failed_probe(void)
 /* True if the next reload is one that the quorum worker has requested itself. */
 static bool ignore_next_reload = false;
 
+/* The last maintenance worker that the quorum worker has started. */
+static BackgroundWorkerHandle *scheduled_worker = NULL;
+
+/* When the quorum worker has last seen a voter that is new or has moved; 0 = never. */
+static uint64 voters_changed_at = 0;
+
 static int	due_probe_tasks(void);
 static bool follow_report_is_due(void);
 static bool segment_check_is_due(void);
@@ -187,22 +193,98 @@ static bool segment_check_is_due(void);
 void
 pgq_maintenance_worker_start_if_due(void)
 {
-	static BackgroundWorkerHandle *handle = NULL;
 	static bool lists_made = false;
 	int			tasks;
 
-	if (pgq_bgworker_is_running(&handle))
+	if (pgq_bgworker_is_running(&scheduled_worker))
 		return;
 	tasks = (lists_made ? 0 : PGQ_TASK_ROLLBACK_LISTS) |
 		due_probe_tasks() |
 		(follow_report_is_due() ? PGQ_TASK_REPORT_TO_LEADER : 0) |
 		(segment_check_is_due() ? PGQ_TASK_SWITCH_SEGMENT : 0) |
 		(pgq_rejoin_should_probe_leader() ? PGQ_TASK_PROBE_REWIND_SOURCE : 0);
-	if (tasks != 0 && pgq_maintenance_worker_start(tasks, &handle))
+	if (tasks != 0 && pgq_maintenance_worker_start(tasks, &scheduled_worker))
 		lists_made = true;
 	else if ((tasks & PGQ_TASK_PROBE_ALL) != 0)
 		pg_atomic_fetch_or_u32(&pgq_shared->probe_soon,
 							   tasks & (PGQ_TASK_PROBE_ALL | PGQ_TASK_REQUEST_PROBES));
+}
+
+static bool
+is_same_voter(const QuorumMember *a, const QuorumMember *b)
+{
+	return a->id == b->id && a->kind == b->kind && a->pg_port == b->pg_port &&
+		a->quorum_port == b->quorum_port && strcmp(a->host, b->host) == 0;
+}
+
+/*
+ * Return true if a voter is new or has moved since the last call.  Another member counts once it can
+ * be probed.  The first call returns false, because a restart must not degrade the cluster.
+ */
+static bool
+detect_changed_voter(const QuorumView *view)
+{
+	static QuorumMember known[QUORUM_MAX_NODES];
+	static bool is_first = true;
+	bool		changed = false;
+
+	for (int i = 0; i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+		bool		votes = member->member.kind == QUORUM_VOTER;
+
+		if (is_same_voter(&known[i], &member->member) ||
+			(!is_first && votes && !member->is_self && !pgq_connection_probe_applies_to(member)))
+			continue;
+
+		/* The removal of a member moves the later ones to earlier places. */
+		for (int later = i + 1; later < QUORUM_MAX_NODES; later++)
+			votes &= !is_same_voter(&known[later], &member->member);
+		changed |= votes && !is_first;
+		known[i] = member->member;
+	}
+	memset(&known[view->member_count], 0, (QUORUM_MAX_NODES - view->member_count) * sizeof(known[0]));
+	is_first &= view->member_count == 0;
+	return changed;
+}
+
+/*
+ * Probe all members at once if a voter is new or has moved, and maintain PGQ_PROBE_AWAITED.  The
+ * quorum worker calls this at its start and in each cycle.
+ */
+void
+pgq_maintenance_watch_voters(const QuorumView *view)
+{
+	static bool must_start = false;
+
+	if (detect_changed_voter(view) && view->member_count > 1)
+	{
+		voters_changed_at = pgq_now_mono();
+		pg_atomic_fetch_or_u32(&pgq_shared->probe_soon, PGQ_PROBE_AWAITED);
+		must_start = true;
+	}
+	if ((pg_atomic_read_u32(&pgq_shared->probe_soon) & PGQ_PROBE_AWAITED) == 0)
+		return;
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	if (pgq_shared->probe_result.started_at >= voters_changed_at && pgq_shared->probe_result.probed_all)
+		pg_atomic_fetch_and_u32(&pgq_shared->probe_soon, ~PGQ_PROBE_AWAITED);
+	LWLockRelease(pgq_shared->lock);
+	if (must_start && !pgq_bgworker_is_running(&scheduled_worker))
+	{
+		must_start = false;
+		pgq_maintenance_worker_start_if_due();
+	}
+}
+
+/*
+ * Return true until this server has probed a voter that is new or has moved.  A standby that accepts
+ * no queries cannot probe.  Can be called in any process.
+ */
+bool
+pgq_maintenance_awaits_probe(void)
+{
+	return (pg_atomic_read_u32(&pgq_shared->probe_soon) & PGQ_PROBE_AWAITED) != 0 &&
+		(!RecoveryInProgress() || HotStandbyActive());
 }
 
 /*
@@ -258,13 +340,15 @@ pgq_maintenance_on_reload(void)
  * Return the PGQ_TASK_* flags of the probe that is due, or 0.
  *
  * A failure degrades the cluster, and its cause may be brief.  The probe is therefore repeated
- * after as long as the failure has lasted, which doubles the interval each time.
+ * after as long as the failure has lasted, which doubles the interval each time.  For a limited
+ * time, so is the probe of a new voter that was not ready for it.
  */
 static int
 due_probe_tasks(void)
 {
 	static uint64 first_call_at = 0;
 	static uint64 failing_since = 0;
+	static uint64 retest_at = PG_UINT64_MAX;
 	uint64		now = pgq_now_mono();
 	int			tasks;
 	uint64		last_at;
@@ -275,7 +359,15 @@ due_probe_tasks(void)
 		first_call_at = now;
 		restore_failed_probe();
 	}
-	tasks = (int) pg_atomic_exchange_u32(&pgq_shared->probe_soon, 0);
+	tasks = (int) pg_atomic_fetch_and_u32(&pgq_shared->probe_soon, PGQ_PROBE_AWAITED);
+	if ((tasks & PGQ_PROBE_INCONCLUSIVE) != 0 && voters_changed_at != 0 && now - voters_changed_at < RETRY_MAX_US)
+		retest_at = now + (now - voters_changed_at);
+	if ((tasks & PGQ_PROBE_AWAITED) != 0 || now >= retest_at)
+	{
+		tasks |= PGQ_TASK_PROBE_ALL;
+		retest_at = PG_UINT64_MAX;
+	}
+	tasks &= ~(PGQ_PROBE_AWAITED | PGQ_PROBE_INCONCLUSIVE);
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	last_at = pgq_shared->probe_result.started_at;
 	if (!pgq_connection_probe_has_failed(&pgq_shared->probe_result))

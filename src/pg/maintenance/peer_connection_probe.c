@@ -61,7 +61,6 @@ typedef enum TestKind
 } TestKind;
 
 static int	list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidates);
-static bool is_leader_candidate(const QuorumMemberView *member);
 static bool failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id);
 static void probe_members(const QuorumMember **members, int count, PgqProbeResult *result);
 static void publish_probe_result(const PgqProbeResult *result);
@@ -191,7 +190,7 @@ list_leader_candidates(const QuorumView *view, const QuorumMemberView **candidat
 	{
 		const QuorumMemberView *member = &view->members[(self + i) % view->member_count];
 
-		if (is_leader_candidate(member))
+		if (pgq_connection_probe_applies_to(member))
 			candidates[count++] = member;
 	}
 	return count;
@@ -212,8 +211,8 @@ failed_in_last_probe(const PgqProbeResult *last, QuorumNodeId id)
  * Return true if the member is another voter with data, is reachable, and is not being rewound or
  * cloned.  Such members are reported elsewhere.
  */
-static bool
-is_leader_candidate(const QuorumMemberView *member)
+bool
+pgq_connection_probe_applies_to(const QuorumMemberView *member)
 {
 	return !member->is_self && member->heard && member->member.kind == QUORUM_VOTER &&
 		member->member.pg_port != 0 && !member->recovering;
@@ -379,6 +378,8 @@ probe_members(const QuorumMember **members, int count, PgqProbeResult *result)
 				delay_ms = Max(delay_ms,
 							   outcome == TEST_FAILED ? RETRY_DELAY_MS : CROWDED_DELAY_MS);
 			}
+			else if (outcome != TEST_PASSED)
+				pg_atomic_fetch_or_u32(&pgq_shared->probe_soon, PGQ_PROBE_INCONCLUSIVE);
 		}
 		count = remaining;
 		pgq_program_pause(delay_ms);
