@@ -34,6 +34,7 @@
 #include "base/caller_check.h"
 #include "base/compat.h"
 #include "base/libpq_backend.h"
+#include "base/role_settings_scan.h"
 #include "base/shmem.h"
 #include "core/quorum_members.h"
 #include "proxy.h"
