@@ -125,6 +125,7 @@ const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT] = {
 	[PGQ_PROBLEM_CANNOT_REWIND] = PROBE_FAILURE(PGQ_WARNING, "could not be rewound"),
 	[PGQ_PROBLEM_CANNOT_CLONE] = PROBE_FAILURE(PGQ_WARNING, "could not be cloned"),
 	[PGQ_PROBLEM_NO_CLONE_SOURCE] = PROBE_FAILURE(PGQ_FAILURE, "no member could be cloned from it"),
+	[PGQ_PROBLEM_UNTESTED] = PROBE_FAILURE(PGQ_WARNING, "has not yet tested its connections to a new or moved voter"),
 	[PGQ_PROBLEM_AWAITS_SECOND_VOTER] = {PGQ_FAILURE, .text = OWN_REASON,
 		.advice = "Join a standby. To accept commits that only one server has instead, run on the host of {member}:",
 		.command = "pg_quorum upgrade --single-server", .on_member = true},

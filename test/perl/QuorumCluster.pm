@@ -69,6 +69,11 @@ sub new
 	$self->_found;
 	$self->join_node for 2 .. ($options{nodes} // 3);
 	$self->join_witness if $options{witness};
+	for my $node ($self->nodes)
+	{
+		$self->wait_until('the readiness tests',
+			sub { return ($self->ask($node, 'SELECT reason FROM quorum.status') // '') !~ /not yet tested/ });
+	}
 	return $self;
 }
 

@@ -148,6 +148,7 @@ $new->reload;
 ok(defined $cluster->ask($cluster->leader, $add, timeout => 60), '... until that is corrected');
 
 # It rejects the streams of the others, which test a new voter at once.
+is($cluster->ask($cluster->leader, 'SELECT quorum.health()'), 'degraded', 'the cluster is never healthy with it');
 for my $node ($cluster->nodes)
 {
 	like_eventually(

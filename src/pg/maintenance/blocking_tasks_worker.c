@@ -14,6 +14,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
+#include "access/xlogrecovery.h"
 #include "postmaster/interrupt.h"
 #include "storage/ipc.h"
 #include "utils/snapmgr.h"
