@@ -36,7 +36,8 @@
 #include "core/quorum_members.h"
 #include "preflight.h"
 
-#define TRIAL_VALID_US	UINT64CONST(1000000)
+#define TRIAL_VALID_US	UINT64CONST(2000000)
+#define SWITCHOVER_US	UINT64CONST(10000000)	/* for the drain and the handover */
 
 static PgqProgramOutcome run_trial_start(char *last_line);
 static bool check_all_settings(const ConfigVariable *changes, char *problem);
@@ -77,28 +78,41 @@ pgq_preflight_describe_program(const char *name, PgqProgramOutcome outcome, cons
 
 /*
  * Run a trial start, which finds what this process has cached, such as a time zone whose file is
- * gone.  A success holds for a moment, because one restart asks several times.
+ * gone.  In the quorum worker, a success holds for a moment, because one restart asks several times.
  */
 static PgqProgramOutcome
 check_trial_start(char *problem)
 {
-	static uint64 valid_until = 0;
+	bool		is_worker = pgq_shared != NULL && MyProcPid == pgq_shared->worker_pid;
 	char		line[QUORUM_REASON_SIZE];
 	PgqProgramOutcome outcome;
 	char	   *value;
 
-	if (pgq_now_mono() < valid_until)
+	if (is_worker && pgq_now_mono() < pg_atomic_read_u64(&pgq_shared->trial_start_valid_until))
 		return PGQ_PROGRAM_SUCCEEDED;
 	outcome = run_trial_start(line);
 
 	/* The message may end with the value of a setting, which must not reach the HTTP port. */
 	if ((value = strstr(line, "\": \"")) != NULL)
 		value[1] = '\0';
-	if (outcome == PGQ_PROGRAM_SUCCEEDED)
-		valid_until = pgq_now_mono() + TRIAL_VALID_US;
-	else
+	if (outcome != PGQ_PROGRAM_SUCCEEDED)
 		(void) pgq_preflight_describe_program("postgres", outcome, line, problem);
+	else if (is_worker)
+		pg_atomic_write_u64(&pgq_shared->trial_start_valid_until, pgq_now_mono() + TRIAL_VALID_US);
 	return outcome;
+}
+
+/*
+ * Run the trial start for the restart that follows a switchover, while this leader still serves.  In
+ * the quorum worker, it would delay the vote for the successor.
+ */
+void
+pgq_preflight_prepare_switchover(void)
+{
+	char		line[QUORUM_REASON_SIZE];
+
+	pg_atomic_write_u64(&pgq_shared->trial_start_valid_until,
+						run_trial_start(line) == PGQ_PROGRAM_SUCCEEDED ? pgq_now_mono() + SWITCHOVER_US : 0);
 }
 
 /*

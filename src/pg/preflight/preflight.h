@@ -24,6 +24,7 @@
 
 extern PgqProgramOutcome pgq_preflight_try_start(char *problem);
 extern bool pgq_preflight_can_start(char *problem);
+extern void pgq_preflight_prepare_switchover(void);
 
 extern bool pgq_preflight_check_config(const ConfigVariable *changes, char *problem);
 
