@@ -32,8 +32,8 @@
 	" (SELECT FROM pg_catalog.pg_stat_activity WHERE wait_event = 'CheckpointerMain')))"
 
 /*
- * Return a number that changes while pg_basebackup completes the WAL of a backup.  Its child streams
- * WAL all the time, which counts as progress only after the manifest, the last file, has arrived.
+ * Return a number that changes while pg_basebackup completes the WAL of a backup.  Its child
+ * streams WAL all the time, which is progress only after the manifest, the last file, has arrived.
  */
 static uint64
 final_wal_activity(const char *directory)

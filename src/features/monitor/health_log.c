@@ -237,7 +237,8 @@ pgq_log_cluster_health_if_changed(const QuorumView *view)
 	 * A certificate problem comes from QuorumFacts.reason; copied back, it would never end.  The
 	 * report of a pending probe would arrive after its end, and degrade a healthy cluster.
 	 */
-	if (pgq_problem_degrades_member(kind) && kind != PGQ_PROBLEM_UNFOLLOWABLE && kind != PGQ_PROBLEM_UNTESTED)
+	if (pgq_problem_degrades_member(kind) && kind != PGQ_PROBLEM_UNFOLLOWABLE &&
+		kind != PGQ_PROBLEM_UNTESTED)
 		own_problem = reason;
 	if (view->role != QUORUM_ROLE_LEADER || !pgq_gate_is_open())
 		return;

@@ -27,8 +27,8 @@
 #define PGQ_TASK_REQUEST_PROBES			256	/* have the other members probe too */
 
 /* Further flags in pgq_shared->probe_soon. */
-#define PGQ_PROBE_AWAITED				512 /* a voter is new or has moved, and was not probed yet */
-#define PGQ_PROBE_INCONCLUSIVE			1024	/* a member was starting, or had no free walsender */
+#define PGQ_PROBE_AWAITED				512 /* a new or moved voter was not probed yet */
+#define PGQ_PROBE_INCONCLUSIVE			1024	/* a member was starting, or had no walsender */
 
 extern bool pgq_maintenance_worker_start(int tasks, BackgroundWorkerHandle **handle);
 

@@ -219,8 +219,8 @@ is_same_voter(const QuorumMember *a, const QuorumMember *b)
 }
 
 /*
- * Return true if a voter is new or has moved since the last call.  Another member counts once it can
- * be probed.  The first call returns false, because a restart must not degrade the cluster.
+ * Return true if a voter is new or has moved since the last call.  Another member counts once it
+ * can be probed.  The first call returns false, because a restart must not degrade the cluster.
  */
 static bool
 detect_changed_voter(const QuorumView *view)
@@ -244,7 +244,8 @@ detect_changed_voter(const QuorumView *view)
 		changed |= votes && !is_first;
 		known[i] = member->member;
 	}
-	memset(&known[view->member_count], 0, (QUORUM_MAX_NODES - view->member_count) * sizeof(known[0]));
+	memset(&known[view->member_count], 0,
+		   (QUORUM_MAX_NODES - view->member_count) * sizeof(known[0]));
 	is_first &= view->member_count == 0;
 	return changed;
 }
@@ -267,7 +268,8 @@ pgq_maintenance_watch_voters(const QuorumView *view)
 	if ((pg_atomic_read_u32(&pgq_shared->probe_soon) & PGQ_PROBE_AWAITED) == 0)
 		return;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	if (pgq_shared->probe_result.started_at >= voters_changed_at && pgq_shared->probe_result.probed_all)
+	if (pgq_shared->probe_result.started_at >= voters_changed_at &&
+		pgq_shared->probe_result.probed_all)
 		pg_atomic_fetch_and_u32(&pgq_shared->probe_soon, ~PGQ_PROBE_AWAITED);
 	LWLockRelease(pgq_shared->lock);
 	if (must_start && !pgq_bgworker_is_running(&scheduled_worker))
@@ -278,8 +280,8 @@ pgq_maintenance_watch_voters(const QuorumView *view)
 }
 
 /*
- * Return true until this server has probed a voter that is new or has moved.  A standby that accepts
- * no queries cannot probe.  Can be called in any process.
+ * Return true until this server has probed a voter that is new or has moved.  A standby that
+ * accepts no queries cannot probe.  Can be called in any process.
  */
 bool
 pgq_maintenance_awaits_probe(void)
@@ -361,7 +363,8 @@ due_probe_tasks(void)
 		restore_failed_probe();
 	}
 	tasks = (int) pg_atomic_fetch_and_u32(&pgq_shared->probe_soon, PGQ_PROBE_AWAITED);
-	if ((tasks & PGQ_PROBE_INCONCLUSIVE) != 0 && voters_changed_at != 0 && now - voters_changed_at < RETRY_MAX_US)
+	if ((tasks & PGQ_PROBE_INCONCLUSIVE) != 0 && voters_changed_at != 0 &&
+		now - voters_changed_at < RETRY_MAX_US)
 		retest_at = now + (now - voters_changed_at);
 	if ((tasks & PGQ_PROBE_AWAITED) != 0 || now >= retest_at)
 	{

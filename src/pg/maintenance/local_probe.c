@@ -82,7 +82,7 @@ inspect_startup_files(void)
 	CommitTransactionCommand();
 }
 
-/* Test that recovery could run in the data directory.  Keeping the postmaster does not avoid that. */
+/* Test that recovery could run in the data directory.  A crash restart needs that too. */
 bool
 pgq_local_probe_test_data_directory(char *problem)
 {
@@ -178,8 +178,8 @@ typedef struct RoleSettingsTest
 
 /*
  * Callback of pgq_role_settings_scan(): record in "arg" if this host lacks what the value names.
- * Other settings are valid on every member or on none, or can be tested only in a real session.  Any
- * user can name a locale by a path that exists only for a while, so such a value is ignored.
+ * Other settings are valid on every member or on none, or can be tested only in a real session.
+ * Any user can name a locale by a path that exists only for a while, so such a value is ignored.
  */
 static void
 test_role_setting(const char *name, const char *value, GucSource source, void *arg)
@@ -204,14 +204,16 @@ test_role_setting(const char *name, const char *value, GucSource source, void *a
 		return;
 	for (size_t i = 0; i < lengthof(names); i++)
 	{
-		if (pg_strcasecmp(name, names[i]) == 0 && !pgq_preflight_try_value(name, value, PGC_S_TEST, DEBUG1))
-			(void) pgq_because(test->problem, "a database or role has %s = \"%s\", which is invalid on this host", name, value);
+		if (pg_strcasecmp(name, names[i]) == 0 &&
+			!pgq_preflight_try_value(name, value, PGC_S_TEST, DEBUG1))
+			(void) pgq_because(test->problem, "a database or role has %s = \"%s\", which is invalid on this host",
+							   name, value);
 	}
 }
 
 /*
- * A session continues with another value instead of an invalid one, and fails without a library.  The
- * catalog can be read only in a transaction.
+ * A session continues with another value instead of an invalid one, and fails without a library.
+ * The catalog can be read only in a transaction.
  */
 static bool
 test_role_settings(char *problem)

@@ -78,7 +78,7 @@ pgq_preflight_describe_program(const char *name, PgqProgramOutcome outcome, cons
 
 /*
  * Run a trial start, which finds what this process has cached, such as a time zone whose file is
- * gone.  In the quorum worker, a success holds for a moment, because one restart asks several times.
+ * gone.  In the quorum worker, a success holds briefly, because one restart asks several times.
  */
 static PgqProgramOutcome
 check_trial_start(char *problem)
@@ -103,22 +103,23 @@ check_trial_start(char *problem)
 }
 
 /*
- * Run the trial start for the restart that follows a switchover, while this leader still serves.  In
- * the quorum worker, it would delay the vote for the successor.
+ * Run the trial start for the restart that follows a switchover, while this leader still serves.
+ * In the quorum worker, it would delay the vote for the successor.
  */
 void
 pgq_preflight_prepare_switchover(void)
 {
 	char		line[QUORUM_REASON_SIZE];
+	bool		succeeded = run_trial_start(line) == PGQ_PROGRAM_SUCCEEDED;
 
 	pg_atomic_write_u64(&pgq_shared->trial_start_valid_until,
-						run_trial_start(line) == PGQ_PROGRAM_SUCCEEDED ? pgq_now_mono() + SWITCHOVER_US : 0);
+						succeeded ? pgq_now_mono() + SWITCHOVER_US : 0);
 }
 
 /*
  * Test whether a new postmaster could start with the current configuration files and the installed
- * PostgreSQL.  Unless that succeeds, "problem" (QUORUM_REASON_SIZE bytes) receives the first problem.
- * A timeout proves nothing, because the host may only be slow.  Must not be called in the postmaster.
+ * PostgreSQL.  Unless that succeeds, "problem" (QUORUM_REASON_SIZE bytes) receives the reason.  A
+ * timeout proves nothing, because the host may only be slow.  Must not be called in the postmaster.
  */
 PgqProgramOutcome
 pgq_preflight_try_start(char *problem)
@@ -136,8 +137,8 @@ pgq_preflight_try_start(char *problem)
 }
 
 /*
- * Return false if pgq_preflight_try_start() fails, so that the running postmaster must be kept.  This
- * decides about restarts that cannot be avoided; for the others, see pgq_local_probe_can_restart().
+ * Return false if pgq_preflight_try_start() fails, so that the running postmaster must be kept.
+ * This decides about unavoidable restarts; for the others, see pgq_local_probe_can_restart().
  */
 bool
 pgq_preflight_can_start(char *problem)

@@ -514,8 +514,10 @@ pgq_reason_for_node_status(const QuorumView *view, QuorumReason *reason)
 	describe_rejected_secret(view, reason);
 	if (is_empty(reason))
 		pgq_bgworker_describe_shortage(reason);
-	if (is_empty(reason) && self != NULL && self->member.kind == QUORUM_VOTER && pgq_maintenance_awaits_probe())
-		pgq_reason_set(reason, PGQ_PROBLEM_UNTESTED, "%s", pgq_problem_types[PGQ_PROBLEM_UNTESTED].reason);
+	if (is_empty(reason) && self != NULL && self->member.kind == QUORUM_VOTER &&
+		pgq_maintenance_awaits_probe())
+		pgq_reason_set(reason, PGQ_PROBLEM_UNTESTED, "%s",
+					   pgq_problem_types[PGQ_PROBLEM_UNTESTED].reason);
 
 	/* These reasons do not degrade the cluster, so they must not hide one that does. */
 	if (is_empty(reason))
