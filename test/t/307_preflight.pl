@@ -56,9 +56,10 @@ chmod 0600, $cluster->secret_file($cluster->leader);
 # Keeping the postmaster does not help against this file, so no voluntary restart may begin.
 my $label = $cluster->leader->data_dir . '/backup_label';
 append_to_file($label, 'x');
-like($cluster->ask($cluster->leader, "SELECT quorum.$_") // $cluster->{last_error},
-	qr/start.*contains a file "backup_label"/s, "a stray backup_label: $_ is refused")
-  for 'switchover()', "settings_try('{}', '{}')";
+like(
+	$cluster->ask($cluster->leader, "SELECT quorum.$_") // $cluster->{last_error},
+	qr/start.*contains a file "backup_label"/s,
+	"a stray backup_label: $_ is refused") for 'switchover()', "settings_try('{}', '{}')";
 unlink $label;
 
 # The catalog is edited, because ALTER ROLE accepts only the time zones that this host has.
