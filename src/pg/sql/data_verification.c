@@ -316,7 +316,7 @@ read_current_page(PageRange *range, BlockNumber block, PGAlignedBlock *page)
 
 /* ---- digests ---- */
 
-/* Return true if heap_mask() stays within the page.  Other table access methods have no such items. */
+/* Return true if the items are like heap tuples, so that heap_mask() stays within the page. */
 static bool
 is_heap_page(Page page)
 {
@@ -331,7 +331,8 @@ is_heap_page(Page page)
 
 		if ((ItemIdIsNormal(item) || ItemIdHasStorage(item)) &&
 			(start < ((PageHeader) page)->pd_upper || start != MAXALIGN(start) ||
-			 ItemIdGetLength(item) < SizeofHeapTupleHeader || start + ItemIdGetLength(item) > BLCKSZ))
+			 ItemIdGetLength(item) < SizeofHeapTupleHeader ||
+			 start + ItemIdGetLength(item) > BLCKSZ))
 			return false;
 	}
 	return true;
