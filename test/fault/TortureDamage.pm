@@ -4,7 +4,10 @@
 # The cluster survives one damaged disk, so this fault waits until all others have ended, like a
 # disk that lies (TorturePower.pm).  It then does its worst: another standby is behind, and the
 # members with intact WAL start last.  In a second fault, the operator forces the damaged member
-# (rule P16).  Clients write throughout, and each round ends with amcheck on all members.
+# (rule P16).  Clients write throughout, and each round ends with amcheck and "check --data".
+#
+# With five voters, a third fault has such rounds: a leader crashes, returns as a standby, and is
+# then cut off together with its successor, so that both have to be rewound (rules W21 and W22).
 # This module is a part of TortureNemesis.pm.
 package TortureDamage;
 
@@ -21,6 +24,8 @@ use TortureJudge ();
 my $age = 1.0;
 
 sub damage_menu { return ([ 3, 'damage_wal' ], [ 2, 'force_damaged' ]) }
+
+sub zone_menu { return [ 8, 'crash_and_cut_pair' ] }
 
 sub damage_wal
 {
@@ -197,6 +202,59 @@ sub force_until
 	return;
 }
 
+sub crash_and_cut_pair
+{
+	my ($self) = @_;
+	return $self->when_whole('crash_in_checkpoint', 'a leader is going to crash, and to be cut off with the next one');
+}
+
+# The standbys receive all of the leader's WAL, so that it usually returns without a rewind.
+sub crash_in_checkpoint
+{
+	my ($self, $course, $leader) = @_;
+
+	@$course{qw(step host)} = ('lying', $leader);
+	kill 'STOP', $self->processes_of($leader, 'checkpointer');
+	$self->{answer}->($leader, 'SELECT pg_switch_wal()');
+	$self->{answer}
+	  ->($leader, q{SELECT count(pg_logical_emit_message(true, 'torture', '')) FROM generate_series(1, 50000)});
+	kill 'STOP', $self->processes_of($leader, 'backend');
+	$self->later(
+		0.5,
+		"kill -9 of everything of $leader->{name}",
+		sub {
+			$self->{cluster}->signal_all($leader, 'KILL');
+			@$course{qw(step begin until)} = ('calm', 'cut_off_pair', time + 60);
+		});
+	return;
+}
+
+# Only the pair gets a checkpoint, and then a change of pages that no client writes.  The heartbeats are cut last, so
+# that the leader has time for both.  It dies before another checkpoint, and the standby writes the pages.
+sub cut_off_pair
+{
+	my ($self, $course, $leader) = @_;
+	my $standby = $course->{host} != $leader ? $course->{host} : $self->pick($self->other_nodes($leader));
+	my @others = grep { $_ != $standby } $self->other_nodes($leader);
+	my $network = $self->{cluster}->network;
+
+	$course->{step} = 'lying';
+	$self->{cluster}->psql($leader, 'CHECKPOINT');    # so that the next one is short
+	$network->drop($leader->{number}, $_->{number}, 100, $leader->{port}) for @others;
+	$self->{cluster}->psql($leader, 'CHECKPOINT');
+	kill 'STOP', $self->processes_of($leader, 'checkpointer');
+	$self->{answer}->($leader, 'UPDATE untouched SET n = n + 1');
+	$self->{cluster}->signal_all($leader, 'KILL');
+	$self->ask($standby, 'CHECKPOINT');
+	for my $one ($leader->{number}, $standby->{number})
+	{
+		$network->drop(@$_, 100) for map { ([ $one, $_->{number} ], [ $_->{number}, $one ]) } @others;
+	}
+	$self->say_so("cut $leader->{name} and $standby->{name} off");
+	$self->later($self->between(5, 8), 'the network heals', sub { $network->heal; $course->{step} = 'damaged' });
+	return;
+}
+
 # Return the members that have lost their own WAL, and have not been cloned yet.
 sub awaiting_clone
 {
@@ -207,10 +265,11 @@ sub awaiting_clone
 # Every member counts as undamaged again.  A later clone or vacuum could hide corruption from the final check.
 sub check_after_repair
 {
-	my ($self) = @_;
+	my ($self, $leader) = @_;
 
 	push @{ $self->{corruption} }, TortureJudge::amcheck($self->{cluster}, $_) for $self->{cluster}->nodes;
-	$self->{count}{'amcheck after damage'}++;
+	push @{ $self->{differences} }, TortureJudge::check_data($self->{cluster}, $leader);
+	$self->{count}{'rounds checked'}++;
 	return;
 }
 

@@ -11,7 +11,7 @@ use TortureCheck;
 use TortureFiles;
 use TortureLog;
 
-my @tables = qw(lists ledger registers accounts drawn);
+my @tables = qw(lists ledger registers accounts drawn untouched);
 my $settle_limit = 60;    # seconds
 my $stop_limit = 60;
 my $clock_at_start;       # what CLOCK_REALTIME is ahead of CLOCK_MONOTONIC
@@ -29,6 +29,7 @@ sub make_tables
 	  'CREATE TABLE registers (key bigint PRIMARY KEY, value bigint NOT NULL)',
 	  'CREATE TABLE accounts (id int PRIMARY KEY, balance bigint NOT NULL)',
 	  'INSERT INTO accounts SELECT i, 0 FROM generate_series(0, 7) AS i',
+	  'CREATE TABLE untouched AS SELECT generate_series(1, 1000) AS n',
 	  'CREATE TABLE drawn (n bigint PRIMARY KEY)', 'CREATE SEQUENCE numbers', 'CREATE EXTENSION amcheck';
 	return;
 }
@@ -140,6 +141,16 @@ sub amcheck
 	return @found;
 }
 
+# Return what "pg_quorum check --data" reports about the data.  That part of its output begins with the checksums.
+sub check_data
+{
+	my ($cluster, $leader) = @_;
+	my (undef, $text) = QuorumNodes::run('timeout', '600', $cluster->bin('pg_quorum'), qw(check --data --max-rate=1000M),
+		'-d', "host=$leader->{host} port=$leader->{port} user=postgres dbname=postgres");
+	my ($about_data) = $text =~ /^([^\n]*checksum.*)^\d+ failures?,/ms or return "no result: $text";
+	return grep { /^(?:FAIL|WARN)/ } split /\n(?! )/, $about_data;
+}
+
 # The same rows and the same dump everywhere; returns up to where all of them have the log.
 sub compare_nodes
 {
@@ -162,6 +173,7 @@ sub compare_nodes
 		$check->find('seq', "$node->{name} is behind with its sequence") if $numbers ne 't' && $numbers ne '';
 		$check->find('amcheck', $_) for amcheck($cluster, $node);
 	}
+	$check->find('check --data', $_) for check_data($cluster, $leader);
 	return TortureFiles::position($end);
 }
 

@@ -57,6 +57,7 @@ sub new
 	my $self = bless { %self, undo => [], count => {}, faults => 0, shifted => {} }, $class;
 	$self->{menu} = [ @own_menu, ($self->hosts > 3 ? @large_menu : ()), $self->host_menu, $self->power_menu, $self->rejoin_menu, $self->user_menu,
 		$self->difference_menu, $self->damage_menu ];
+	push @{ $self->{menu} }, $self->zone_menu if $self->{cluster}->nodes >= 5;
 	push @{ $self->{menu} }, $self->load_menu if !$self->{pace};
 	if (my %only = map { $_ => 1 } @{ $self->{only} // [] })
 	{

@@ -145,7 +145,7 @@ sub look_after_forgetting
 	{
 		my ($term) = $self->served;
 		$self->say_so("$course->{host}{name} is whole again" . ($term == ($course->{term} // $term) ? '' : " in term $term: more was lost than A4 allows for"));
-		$self->check_after_repair if $course->{step} eq 'damaged';
+		$self->check_after_repair($leader) if $course->{step} eq 'damaged';
 		delete $self->{forgetting};
 	}
 	return 1;

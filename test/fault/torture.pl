@@ -65,12 +65,13 @@ sub dice { $dice = $dice * 48271 % 2147483647; return $dice / 2147483647 }
 
 my $archive = $option{archive} ? "$workspace/archive" : undef;
 mkdir $archive or die "$archive: $!\n" if $archive;
+
+# Among five voters, a standby can diverge too.  With two segments, every crash happens during a checkpoint.
+my $wal_sizes = sprintf "min_wal_size = %dMB\nmax_wal_size = %dMB\n", $option{nodes} >= 5 ? (32, 32) : (64, 256);
 my $cluster = QuorumNodes->new(bindir => $option{bindir}, extension => 1, count => $option{nodes}, witness => $option{witness},
 	conninfo => TortureDifferences::conninfo(), settings => Tools::settings($option{bindir}, $archive)
-	  . TortureSubscription::settings($option{subscription}) . <<'EOC');
+	  . TortureSubscription::settings($option{subscription}) . $wal_sizes . <<'EOC');
 shared_buffers = 32MB
-min_wal_size = 64MB
-max_wal_size = 256MB
 max_prepared_transactions = 50
 log_min_error_statement = log
 quorum.promotion_limit = 30s
@@ -302,6 +303,7 @@ my $fine = eval {
 	$check->find(@$_) for $tools->findings, @of_subscription;
 	$check->find('false alarm', $_) for $nemesis->false_alarms;
 	$check->find('amcheck', $_) for @{ $nemesis->{corruption} // [] };
+	$check->find('check --data', $_) for @{ $nemesis->{differences} // [] };
 	$check->find('nobody served', $_) for @{ $nemesis->{gaps} // [] };
 	$check->find('no workload', 'no transaction was acknowledged, so the checks prove nothing') if !$check->{ok};
 	1;
@@ -334,6 +336,7 @@ else
 	kill 'KILL', map { -$_ } grep { defined } $bulk_pid, $nemesis->{away};
 	print "nobody served: $_\n" for @{ $nemesis->{gaps} // [] };
 	print "amcheck: $_\n" for @{ $nemesis->{corruption} // [] };
+	print "check --data: $_\n" for @{ $nemesis->{differences} // [] };
 	print "$_->[0]: $_->[1]\n" for $tools ? $tools->findings : ();
 	print map { $cluster->log_tail($_, 30) } grep { -e $_->{log} } $cluster->nodes;
 }
