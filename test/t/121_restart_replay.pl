@@ -201,11 +201,14 @@ overwrite($middle + 100, 'damaged');
 commit_row($cluster, $leader);
 release_replay($slow);
 is_on_all_members($cluster, 'WAL that is damaged after the scan is fetched again');
-$cluster->kill_all($slow);
 
 # ---- a member that counts, but accepts no client ----
 
-restart_held();
+# The postmaster survives this crash, and must forget that the data were consistent.
+hold_at($begin + 50 * $page);
+$offset = $cluster->log_size($slow);
+QuorumProcesses::kill_now(($cluster->process($slow, qr/checkpointer/))[0]);
+log_until($verdict);
 $cluster->wait_for_followers;
 is($cluster->ask($slow, 'SELECT 1'), undef, 'the member acknowledges before it accepts clients');
 like(ask_about_slow('electable, reason'), qr/^f\|.*still replaying/, 'the leader shows that it cannot lead');

@@ -49,7 +49,7 @@ sub outcome_of
 # ---- a sequence record that only the leader has --------------------------------------------------
 
 $leader->safe_psql(
-	'postgres', q{CREATE SEQUENCE t; ALTER SEQUENCE s RESTART; SELECT nextval('s');
+	'postgres', q{CREATE SEQUENCE t; CREATE UNLOGGED SEQUENCE u; ALTER SEQUENCE s RESTART; SELECT nextval('s');
 	CREATE UNLOGGED TABLE scratch (n int8); CREATE TABLE taken (n int8 GENERATED ALWAYS AS IDENTITY, k int UNIQUE);
 	CREATE UNLOGGED TABLE numbered (n int8 GENERATED ALWAYS AS IDENTITY, k int); ALTER SEQUENCE numbered_n_seq SET LOGGED;
 	INSERT INTO taken OVERRIDING SYSTEM VALUE VALUES (0, 1);
@@ -79,6 +79,7 @@ is(outcome_of('INSERT INTO scratch VALUES (0)'),
 $cluster->kill_all($leader);
 my $next = $cluster->wait_for_leader(not => $leader);
 is($cluster->ask($next, $draw), '1', '... which the next leader hands out');
+is($cluster->ask($next, q{SELECT nextval('u')}), '1', 'an unlogged sequence works after a promotion');
 $cluster->start($leader);
 $cluster->wait_for_followers;
 

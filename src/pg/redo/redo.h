@@ -13,6 +13,10 @@
 #include "nodes/pg_list.h"
 #include "storage/lock.h"
 
+/* ---- redo_backports.c -------------------------------------------------------- */
+
+extern void pgq_redo_backports_install(void);
+
 /* ---- redo_dbcopy_rewind.c ---------------------------------------------------- */
 
 extern bool pgq_redo_dbcopy_should_skip(XLogReaderState *record);

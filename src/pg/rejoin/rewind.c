@@ -16,6 +16,7 @@
 #include "rejoin.h"
 #include "rewind_hint_bits.h"
 #include "wal/controlfile.h"
+#include "wal/walread.h"
 
 /* What no other attempt changes: the WAL back to the last common checkpoint is gone, or damaged. */
 static const char *const hopeless_errors[] = {
@@ -58,6 +59,23 @@ include_all_local_wal(const PgqJournal *journal)
 		update_controlfile(PGQ_PARKED_DATA, &control, true);
 }
 
+/*
+ * Up to PostgreSQL 18.7 and 19.0, pg_rewind can set minRecoveryPoint just after a page header, where
+ * no record ends.  The member would not become consistent while its leader is idle.
+ */
+static void
+exclude_last_page_header(void)
+{
+	ControlFileData control;
+	bool		is_valid = pgq_controlfile_read(PGQ_PARKED_DATA, &control);
+	XLogRecPtr	page = control.minRecoveryPoint - control.minRecoveryPoint % XLOG_BLCKSZ;
+
+	if (!is_valid || control.minRecoveryPoint != pgq_wal_skip_page_header(page))
+		return;
+	control.minRecoveryPoint = page;
+	update_controlfile(PGQ_PARKED_DATA, &control, true);
+}
+
 bool
 pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewindResult *told)
 {
@@ -92,7 +110,10 @@ pgq_rewind_run(const PgqJournal *journal, const QuorumMember *standby, PgqRewind
 	pgq_deputy_report_copy(QUORUM_COPY_REWIND);
 	succeeded = pgq_rejoin_peer_run_copy_program(&source, "pg_rewind", arguments, note_line, told);
 	if (succeeded)
+	{
 		pgq_rewind_pad_short_segments();
+		exclude_last_page_header();
+	}
 	pgq_rewind_relink_saved_common_wal();
 	if (succeeded && standby != NULL && !told->nothing_to_do)
 		succeeded = ends_on_timeline(journal->term, told);
