@@ -60,8 +60,8 @@ include_all_local_wal(const PgqJournal *journal)
 }
 
 /*
- * Up to PostgreSQL 18.7 and 19.0, pg_rewind can set minRecoveryPoint just after a page header, where
- * no record ends.  The member would not become consistent while its leader is idle.
+ * Up to PostgreSQL 18.7 and 19.0, pg_rewind can set minRecoveryPoint just after a page header,
+ * where no record ends.  The member would not become consistent while its leader is idle.
  */
 static void
 exclude_last_page_header(void)

@@ -246,9 +246,9 @@ pgq_startup_scan(PgqScanResult *result)
 }
 
 /*
- * Set minRecoveryPoint to the end of the WAL, as crash recovery does when it gets there.  PostgreSQL
- * then enters archive recovery directly.  It writes pg_control only after it has synced the WAL.
- * If the end is in doubt, it performs crash recovery.
+ * Set minRecoveryPoint to the end of the WAL, as crash recovery does when it gets there.
+ * PostgreSQL then enters archive recovery directly.  It writes pg_control only after it has synced
+ * the WAL.  If the end is in doubt, it performs crash recovery.
  *
  * Called in the startup process.  The shared lock keeps a timed restartpoint from seeing the old
  * value, without blocking the quorum worker.  No other process uses the value yet.
