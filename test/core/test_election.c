@@ -71,6 +71,7 @@ promises(void)
 	request.type = QUORUM_MSG_PRE_VOTE_REQUEST;
 	request.proposed_term = 2;
 	request.term = 1;
+	request.priority = UINT8_MAX;	/* otherwise the voter insists on its own turn (E8) */
 	test_claim(test_answer(&host, &request) == QUORUM_REFUSED_PROMISE, "nor a pre-vote");
 	(void) test_tick_at(&host, host.now.mono + LEASE - 1);
 	test_claim(host.node.leader == 2, "the promise lasts a full lease from receipt");
