@@ -25,6 +25,10 @@
  * set requires and those that the new set requires (the "joint rule").  quorum_membership_tick()
  * publishes the new set once all earlier WAL is replicated in that way (rule M3).  Must not be
  * called while another change is in progress.
+ *
+ * If the voters change, all that begins only when a majority of the new ones has answered a
+ * heartbeat (rule M15).  One that was heard a moment ago may be lost already, and a published set
+ * cannot be withdrawn.
  */
 void
 quorum_reconfig_start_joint_rule(QuorumNode *node, const QuorumMemberSet *next)
@@ -35,6 +39,13 @@ quorum_reconfig_start_joint_rule(QuorumNode *node, const QuorumMemberSet *next)
 	node->change.lsn = 0;
 	node->change.give_up_at = node->now.mono + CHANGE_TIMEOUT_LEASES * node->config.lease_us +
 		quorum_write_allowance(node);
+	if (quorum_members_vote_count(next) == quorum_members_vote_count(&node->hard.members))
+		return;
+	node->change.step = QUORUM_CHANGE_WAIT_VOTERS;
+	node->change.asked_at = node->now.boot;
+	for (int i = 0; i < node->hard.members.count; i++)
+		node->peers[i].confirms_change = false;
+	quorum_confirm_soon(node);
 }
 
 static void

@@ -13,6 +13,7 @@ quorum_current_rule(const QuorumNode *node, QuorumSyncRule *rule)
 	switch (node->change.step)
 	{
 		case QUORUM_CHANGE_NONE:
+		case QUORUM_CHANGE_WAIT_VOTERS:
 			quorum_members_sync_rule(&node->hard.members, node->hard.node_id, rule);
 			break;
 		case QUORUM_CHANGE_WAIT_LSN:

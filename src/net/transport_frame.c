@@ -12,6 +12,7 @@
 
 #define FLAG_MEMBER		1
 #define FLAG_INVITE		2
+#define FLAG_LATER_SET	4
 
 static const uint8 magic[PGQ_MAGIC_SIZE] = {'p', 'g', 'q', 'u', 'o', 'r', 'u', 'm'};
 
@@ -281,7 +282,7 @@ pgq_hello_write(uint8 *bytes, const PgqHello *hello, const PgqNonces *nonces,
 	uint8	   *to = put_head(bytes);
 
 	to = put_uint(to, (hello->who.member ? FLAG_MEMBER : 0) |
-				  (hello->invite ? FLAG_INVITE : 0), 1);
+				  (hello->invite ? FLAG_INVITE : 0) | (hello->later_set ? FLAG_LATER_SET : 0), 1);
 	to = put_uint(to, hello->target, 4);
 	to = put_identity(to, &hello->who);
 	to = put_bytes(to, nonces->dialler, PGQ_NONCE_SIZE);
@@ -300,10 +301,11 @@ pgq_hello_read(const uint8 *bytes, PgqHello *hello, PgqNonces *nonces)
 	flags = (uint8) get_uint(&bytes, 1);
 	hello->who.member = (flags & FLAG_MEMBER) != 0;
 	hello->invite = (flags & FLAG_INVITE) != 0;
+	hello->later_set = (flags & FLAG_LATER_SET) != 0;
 	hello->target = (QuorumNodeId) get_uint(&bytes, 4);
 	get_identity(&bytes, &hello->who);
 	get_bytes(&bytes, nonces->dialler, PGQ_NONCE_SIZE);
-	return (flags & ~(FLAG_MEMBER | FLAG_INVITE)) == 0;
+	return (flags & ~(FLAG_MEMBER | FLAG_INVITE | FLAG_LATER_SET)) == 0;
 }
 
 /* Over who says so to whom, and the first half of the dialler's nonce. */

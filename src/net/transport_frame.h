@@ -6,8 +6,8 @@
  * Hello, the acceptor answers with a Welcome; from then on the dialler sends frames:
  *
  *	  Challenge  magic[8] version u8, nonce[32]
- *	  Hello		 magic[8] version u8, flags u8 (1 member, 2 invite), target u32, identity,
- *				 nonce[32], mac[32]
+ *	  Hello		 magic[8] version u8, flags u8 (1 member, 2 invite, 4 later set), target u32,
+ *				 identity, nonce[32], mac[32]
  *	  Welcome	 magic[8] version u8, flags u8 (1 member), verdict u8, identity, mac[32]
  *				 To a member that was removed: no flag, in place of the uuid zeros, and of the
  *				 boot_nonce the term and the version of the member set that lacks it, u32 each
@@ -83,6 +83,7 @@ typedef enum PgqVerdict
 typedef struct PgqHello
 {
 	bool		invite;			/* dialler expects to find a server that shall join */
+	bool		later_set;		/* dialler was rejected, and offers a set of a later term (M14) */
 	QuorumNodeId target;		/* node the dialler wants to reach */
 	PgqIdentity who;
 } PgqHello;

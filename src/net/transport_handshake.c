@@ -114,7 +114,7 @@ static PgqVerdict
 judge(const PgqHello *hello, const PgqLink *link, uint64 now)
 {
 	PgqVerdict	verdict = pgq_is_invited_again(hello) ? PGQ_VERDICT_ACCEPTED :
-		pgq_judge_hello(&hello->who, hello->target);
+		pgq_judge_hello(&hello->who, hello->target, hello->later_set);
 	char		from[PGQ_ADDRESS_TEXT];
 
 	if (verdict != PGQ_VERDICT_ACCEPTED || !hello->who.member)
@@ -149,7 +149,7 @@ tell_removed(PgqLink *link, const PgqHello *hello, uint64 now)
 {
 	link->secret = pgq_hello_find_mark(hello, &link->nonces, &pgq_transport->former);
 	if (link->secret < 0 || !hello->who.member ||
-		pgq_judge_hello(&hello->who, hello->target) != PGQ_VERDICT_NO_MEMBER)
+		pgq_judge_hello(&hello->who, hello->target, false) != PGQ_VERDICT_NO_MEMBER)
 		return false;
 	log_refused_hello(link, hello, PGQ_VERDICT_NO_MEMBER);
 	return send_welcome(link, PGQ_VERDICT_NO_MEMBER, &pgq_transport->former, now);
@@ -315,6 +315,7 @@ pgq_answer_challenge(PgqPeer *peer, uint64 now)
 	PgqLink    *link = &peer->link;
 	PgqHello	hello = {
 		.invite = pgq_is_zero_uuid(peer->member.uuid),
+		.later_set = peer->offers_set,
 		.target = peer->member.id,
 		.who = pgq_transport->identity
 	};
@@ -323,6 +324,7 @@ pgq_answer_challenge(PgqPeer *peer, uint64 now)
 	if (bytes == NULL || !pgq_challenge_read(link->in, &link->nonces) ||
 		!pg_strong_random(link->nonces.dialler, PGQ_NONCE_SIZE) || !start_tls_to_peer(peer))
 		return false;
+	peer->offers_set = false;
 	(void) pgq_hello_mark(&link->nonces, &hello, &pgq_transport->former);
 	link->secret = 0;
 	link->target = hello.target;
@@ -389,12 +391,18 @@ pgq_take_welcome(PgqPeer *peer, uint64 now, const char **why)
 	{
 		bool		removed = welcome.verdict == PGQ_VERDICT_NO_MEMBER &&
 			pgq_transport->identity.member;
+		QuorumSetId theirs = named_set(peer, &welcome.who);
 
-		log_refused_welcome(peer, "Reason given by the other member", welcome.verdict, removed);
+		/* M14.  That removal may never have taken effect, and we may have the only good data. */
+		peer->offers_set = removed && theirs.term != 0 && theirs.term < pgq_transport->set_id.term &&
+			peer->member.kind != QUORUM_LEARNER;
+		peer->asked_to_retry = peer->offers_set;
+		log_refused_welcome(peer, "Reason given by the other member", welcome.verdict,
+							removed && !peer->offers_set);
 		if (welcome.verdict == PGQ_VERDICT_TWIN)
 			pgq_transport->refused_as_twin = now;
 		if (removed)
-			pgq_transport->handler.disowned(peer->member.id, named_set(peer, &welcome.who));
+			pgq_transport->handler.disowned(peer->member.id, theirs);
 		return false;
 	}
 	verdict = pgq_judge_welcome(peer, &welcome.who);

@@ -112,13 +112,22 @@ judge_member(const PgqIdentity *who)
 	return PGQ_VERDICT_ACCEPTED;
 }
 
+/* Return true if our member set has given out the ID of this member, and no longer has it. */
+bool
+pgq_is_removed(const PgqIdentity *who)
+{
+	return pgq_transport->identity.member && who->member &&
+		who->node_id < pgq_transport->next_node_id && pgq_peer_find(who->node_id) == NULL;
+}
+
 /*
  * May this dialler talk to us?  A node id that our member set has not given out yet is
  * no reason to refuse: the dialler's member set may be newer than ours.  One that it
- * has given out and does not have any more was removed, and must hear it.
+ * has given out and does not have any more was removed, and must hear it.  If it
+ * claims to have a later set, it may send that set, which the core judges (M14).
  */
 PgqVerdict
-pgq_judge_hello(const PgqIdentity *who, QuorumNodeId target)
+pgq_judge_hello(const PgqIdentity *who, QuorumNodeId target, bool later_set)
 {
 	const PgqIdentity *self = &pgq_transport->identity;
 	PgqPeer    *peer = pgq_peer_find(who->node_id);
@@ -131,7 +140,7 @@ pgq_judge_hello(const PgqIdentity *who, QuorumNodeId target)
 		return PGQ_VERDICT_OTHER_NODE;
 	if (who->node_id == self->node_id)
 		return PGQ_VERDICT_SAME_NODE;
-	if (who->member && peer == NULL && who->node_id < pgq_transport->next_node_id)
+	if (pgq_is_removed(who) && !later_set)
 		return PGQ_VERDICT_NO_MEMBER;
 	if (who->member)
 		return judge_member(who);
@@ -412,6 +421,7 @@ add_peer(const QuorumMember *member, uint64 now)
 		peer->failing_since = 0;
 		peer->complained = false;
 		peer->next_key = PGQ_TLS_KEY_NONE;
+		peer->offers_set = false;
 		peer->has_connected = false;
 		peer->local.ss_family = peer->remote.ss_family = AF_UNSPEC;
 		return;
@@ -466,7 +476,7 @@ pgq_peers_update(const QuorumMemberSet *members, uint64 now)
 		PgqLink    *link = &pgq_transport->in[i];
 
 		if (link->phase == PGQ_LINK_UP &&
-			pgq_judge_hello(&link->who, link->target) != PGQ_VERDICT_ACCEPTED)
+			pgq_judge_hello(&link->who, link->target, false) != PGQ_VERDICT_ACCEPTED)
 			pgq_link_close(link);
 	}
 }

@@ -74,10 +74,15 @@ renews_lease_for_new_set(void)
 		if (beat == 0)
 			acknowledge(4, 0, host.now.boot);
 	}
-	(void) test_tick_at(&host, host.now.mono + MS);
 	acknowledge(3, START_LSN, 0);
-	if (!quorum_members_is_in(&host.node.hard.members, 3))
-		(void) test_facts(&host);
+	acknowledge(2, START_LSN, host.now.boot);
+	acknowledge(3, START_LSN, host.now.boot);
+
+	/* Only node 2 renews the lease after the change has begun. */
+	(void) test_tick_at(&host, host.now.mono + LEASE / 4);
+	acknowledge(2, START_LSN, host.now.boot);
+	(void) test_tick_at(&host, host.now.mono + MS);
+	(void) test_facts(&host);
 	return quorum_members_is_in(&host.node.hard.members, 3) && test_sent(&host, QUORUM_MSG_HEARTBEAT) != NULL;
 }
 

@@ -120,9 +120,7 @@ links_come_up(World *world, int node, int lost)
 			if (!apply(world, DO_DEAD, node, other))
 				return false;
 		}
-		else if (other > node && core_shared(world->core[other])->alive &&
-				 core_shared(world->core[node])->alive &&
-				 (world->link & world_pair(node, other)) == 0 &&
+		else if (core_shared(world->core[node])->alive && world_may_connect(world, node, other) &&
 				 !apply(world, DO_HELLO, node, other))
 			return false;
 	}
@@ -131,7 +129,7 @@ links_come_up(World *world, int node, int lost)
 
 /* Run one round.  Returns 1 if a leader serves, 0 if none does yet, or -1 if inconclusive. */
 static int
-goes_on(World *world, int lost, int turn)
+goes_on(World *world, int lost, int turn, bool may_end)
 {
 	for (int i = 0; i < scope.nodes; i++)
 	{
@@ -152,10 +150,39 @@ goes_on(World *world, int lost, int turn)
 		if (i != lost && shared->alive && (shared->role == QUORUM_ROLE_LEADER || turn == i) &&
 			!apply(world, DO_FIRE, i, 0))
 			return -1;
-		if (i != lost && world_serves(world, i))
+		if (i != lost && may_end && world_serves(world, i))
 			return 1;
 	}
 	return apply(world, DO_TIME, 0, 0) ? 0 : -1;
+}
+
+/* Return true if the other nodes are a majority of the newest member set that one of them has. */
+static bool
+rest_is_majority(const World *world, int lost)
+{
+	const Shared *newest = NULL;
+
+	for (int i = 0; i < scope.nodes; i++)
+	{
+		const Shared *shared = core_shared(world->core[i]);
+
+		if (i != lost && (newest == NULL || shared->set > newest->set))
+			newest = shared;
+	}
+	return newest != NULL &&
+		2 * __builtin_popcount(newest->voters & ~(1 << lost)) > __builtin_popcount(newest->voters);
+}
+
+/* M15: request the removal of the third node just after the loss.  Returns true if that was done. */
+static bool
+operator_removes(World *world, int lost)
+{
+	for (int i = 0; i < scope.nodes; i++)
+	{
+		if (i != lost && world_serves(world, i))
+			return apply(world, DO_CHANGE, i, 32 + 3 - lost - i) && apply(world, DO_FACTS, i, 0);
+	}
+	return false;
 }
 
 bool
@@ -164,18 +191,23 @@ calm_serves(const World *from, int lost)
 	Scope		before = scope;
 	World		world = *from;
 	int			result = 0;
+	int			first = 0;		/* service counts from this round on */
 
+	if (lost >= 0 && !rest_is_majority(from, lost))
+		return true;
 	origin = from;
 	scope.terms = TERMS - 3;
 	scope.step = 250;
 	scope.lazy = 0;
-	world.commits = world.changes = world.switches = 0;
+	world.commits = world.switches = 0;
 	world.crashes = 1;
 	if (lost >= 0 && core_shared(world.core[lost])->alive && !apply(&world, DO_CRASH, lost, 0))
 		result = -1;
 	world.crashes = 0;
+	if (lost >= 0 && world.changes > 0 && operator_removes(&world, lost))
+		first = 8;				/* the lease from before the request has ended */
 	for (int i = 0; i < ROUNDS && result == 0; i++)
-		result = goes_on(&world, lost, i % scope.nodes);
+		result = goes_on(&world, lost, i % scope.nodes, i >= first);
 	scope = before;
 	if (result == 0)
 		print_world(&world, stdout);

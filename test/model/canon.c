@@ -104,6 +104,7 @@ canon_peer(const QuorumNode *node, QuorumPeer *peer)
 	memset(&peer->position, 0, sizeof(peer->position));
 	memset(&peer->last_position, 0, sizeof(peer->last_position));
 	peer->acked_sent = 0;
+	peer->confirms_change &= node->change.step == QUORUM_CHANGE_WAIT_VOTERS;
 	peer->round_trip_us = peer->fastest_ack_us = peer->sampled_since = 0;
 	peer->beat_acked = peer->promised = false;
 	peer->clock = peer->clock_offset = 0;
@@ -202,7 +203,7 @@ canon_change(QuorumChange *change)
 
 	memset(change, 0, sizeof(*change));
 	change->step = was.step;
-	if (was.step == QUORUM_CHANGE_WAIT_LSN)
+	if (was.step == QUORUM_CHANGE_WAIT_VOTERS || was.step == QUORUM_CHANGE_WAIT_LSN)
 	{
 		change->next = was.next;
 		change->lsn = was.lsn;
@@ -433,6 +434,8 @@ canon_shared(const Local *local, Shared *shared)
 	shared->vote = (uint8_t) hard->vote;
 	shared->recovering = hard->recovering;
 	shared->voters = bits(&hard->members, quorum_members_votes);
+	for (int i = 0; i < scope.nodes; i++)
+		shared->removed |= (uint8_t) (quorum_members_has_removed(&hard->members, (QuorumNodeId) i + 1) << i);
 	shared->out = (uint8_t) (shared->voters & ~bits(&hard->members, quorum_members_is_in));
 	if (scope.witness >= 0)
 		shared->out &= (uint8_t) ~(1 << scope.witness);
@@ -442,8 +445,8 @@ canon_shared(const Local *local, Shared *shared)
 	shared->change = (uint8_t) node->change.step;
 	shared->promised = node->promise_until > NOW;
 	shared->handed_over = node->handed_over != 0;
-	shared->wants_time = node->change.step == QUORUM_CHANGE_WAIT_LSN ||
-		node->transfer.target != 0 || node->stop_by != 0;
+	shared->wants_time = node->change.step == QUORUM_CHANGE_WAIT_VOTERS ||
+		node->change.step == QUORUM_CHANGE_WAIT_LSN || node->transfer.target != 0 || node->stop_by != 0;
 	shared->wants_facts = (node->change.step == QUORUM_CHANGE_WAIT_LSN &&
 						   node->change.lsn == 0) ||
 		(node->transfer.target != 0 && node->transfer.lsn == 0);

@@ -457,7 +457,13 @@ dispatch(CoreEvent event, uint32_t param)
 			drive_message(param);
 			break;
 		case CORE_CONNECTED:
-			drive_peer(QUORUM_EVENT_PEER_CONNECTED, param);
+			if (param >= NODES)
+			{
+				/* The peer has first rejected this node, with a set of the term param / NODES. */
+				event_now.set_id = (QuorumSetId) {param / NODES, 1};
+				drive(QUORUM_EVENT_DISOWNED);
+			}
+			drive_peer(QUORUM_EVENT_PEER_CONNECTED, param % NODES);
 			break;
 		case CORE_DEAD:
 			drive_peer(QUORUM_EVENT_PEER_DEAD, param);

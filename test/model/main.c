@@ -47,7 +47,7 @@ static const Scope scopes[] = {
 	{.name = "add", .nodes = 3, .witness = -1, .learner = 2, .terms = 1, .commits = 1,
 	.changes = 1, .step = 1000, .slow = -1, .pair = 1},
 	{.name = "remove", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .commits = 1,
-	.changes = 1, .step = 1000, .slow = -1, .pair = 1},
+	.changes = 1, .step = 1000, .slow = -1, .pair = 1, .calm = 50},
 	{.name = "switchover", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .commits = 1,
 	.switches = 1, .step = 1000, .slow = -1, .pair = 1},
 	{.name = "stop", .nodes = 3, .witness = -1, .learner = -1, .terms = 1, .commits = 1,

@@ -185,6 +185,7 @@ typedef struct Shared
 	uint8_t		rule;			/* its members, a bit each */
 	uint8_t		voters;			/* of the set, a bit each */
 	uint8_t		out;			/* left out */
+	uint8_t		removed;		/* no longer in the set */
 	uint8_t		change;			/* step of a change under way */
 	bool		recovering;
 	bool		promised;		/* its promise runs */
@@ -319,6 +320,8 @@ extern const Pg *world_pg(const World *world, int node);
 extern void world_set_pg(World *world, int node, const Pg *pg);
 extern void world_core(Outcome *outcome, int node, CoreEvent event, uint32_t param, bool torn);
 extern int	world_pair(int a, int b);
+extern bool world_offers_set(const World *world, int node, int peer);
+extern bool world_may_connect(const World *world, int node, int peer);
 extern uint64_t world_facts(const World *world, int node);
 
 /* ---- transitions.c ------------------------------------------------------- */

@@ -186,11 +186,13 @@ hello(Outcome *outcome, int a, int b)
 		int			node = side == 0 ? a : b;
 		int			peer = side == 0 ? b : a;
 		uint32_t	knew = UINT32_C(1) << (node * NODES + peer);
+		uint32_t	rejected_in = world_offers_set(world, node, peer) ?
+			(uint32_t) (core_shared(world->core[peer])->set >> 32) : 0;
 
 		if ((world->knew & knew) != 0)
 			world_core(outcome, node, CORE_RESTARTED, (uint32_t) peer, false);
 		world->knew &= ~knew;
-		world_core(outcome, node, CORE_CONNECTED, (uint32_t) peer, false);
+		world_core(outcome, node, CORE_CONNECTED, rejected_in * NODES + (uint32_t) peer, false);
 	}
 }
 

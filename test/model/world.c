@@ -40,6 +40,26 @@ world_pair(int a, int b)
 	return 1 << (high * (high - 1) / 2 + low);
 }
 
+/* M14: return true if the peer has removed the node, which has a set of a later term. */
+bool
+world_offers_set(const World *world, int node, int peer)
+{
+	const Shared *own = core_shared(world->core[node]);
+	const Shared *other = core_shared(world->core[peer]);
+
+	return (other->removed >> node & 1) != 0 && (own->voters >> peer & 1) != 0 &&
+		own->set >> 32 > other->set >> 32;
+}
+
+/* Return true if the node, which is alive, has a reason to connect to the peer. */
+bool
+world_may_connect(const World *world, int node, int peer)
+{
+	return core_shared(world->core[peer])->alive &&
+		((peer > node && (world->link & world_pair(node, peer)) == 0) ||
+		 world_offers_set(world, node, peer));
+}
+
 uint64_t
 world_facts(const World *world, int node)
 {
@@ -102,6 +122,11 @@ arrive(Outcome *outcome, uint32_t message)
 	if (((outcome->deaf | outcome->mute) & 1 << ends.from) != 0 ||
 		(outcome->deaf & 1 << ends.to) != 0 ||
 		!core_shared(outcome->world.core[ends.to])->alive)
+		return;
+
+	/* M8: the transport rejects a removed node. */
+	if ((core_shared(outcome->world.core[ends.to])->removed >> ends.from & 1) != 0 &&
+		(ends.type != QUORUM_MSG_MEMBERS || !world_offers_set(&outcome->world, ends.from, ends.to)))
 		return;
 	world_core(outcome, ends.to, CORE_MESSAGE, message, false);
 }
@@ -492,8 +517,7 @@ may_of_worker(const World *world, List *list, int node)
 			continue;
 		if (world_pg(world, other)->phase == PG_DOWN)
 			may(list, DO_DEAD, node, other);
-		else if (other > node && core_shared(world->core[other])->alive &&
-				 (world->link & world_pair(node, other)) == 0)
+		else if (world_may_connect(world, node, other))
 			may(list, DO_HELLO, node, other);
 	}
 	if (world->crashes > 0)

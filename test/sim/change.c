@@ -334,6 +334,22 @@ remove_somebody(Sim *sim, const SimNode *leader)
 	(void) sim_ask(sim, QUORUM_ADMIN_REMOVE_MEMBER, node, 0, QUORUM_VOTER);
 }
 
+/*
+ * M14: some leaders are lost with a removal that they have stored, but not sent.  Returns true if
+ * that happens instead of this message.
+ */
+bool
+sim_operator_strikes(Sim *sim, SimNode *leader, const QuorumMessage *message)
+{
+	if (message->type != QUORUM_MSG_MEMBERS || sim->healed || sim->options.change_every == 0 ||
+		leader->core.role != QUORUM_ROLE_LEADER || sim->operator.asked.request_id % 2 == 0 ||
+		quorum_members_find(&message->members, message->to) >= 0 ||
+		quorum_members_vote_count(&leader->core.change.old) != 3)
+		return false;
+	leader->down_until = sim->options.heal_at;
+	return true;
+}
+
 /* Whoever was removed is switched off some time, or left running. */
 static void
 switch_off_removed(Sim *sim)

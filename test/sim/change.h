@@ -15,6 +15,7 @@ extern bool sim_ask(Sim *sim, QuorumAdminType type, SimNode *node, SimTime limit
 extern void sim_give_up_lost(Sim *sim);
 extern void sim_force(Sim *sim, SimNode *node);
 extern void sim_operator(Sim *sim);
+extern bool sim_operator_strikes(Sim *sim, SimNode *leader, const QuorumMessage *message);
 extern void sim_outcome(Sim *sim, SimNode *node, const QuorumOutcome *outcome);
 extern void sim_calm_switchover(Sim *sim);
 extern void sim_calm_switchover_check(Sim *sim);

@@ -8,6 +8,7 @@
  *	M4	a change is over when a majority of the new voters store it and no majority of
  *		the old ones is without it; what was reported as done is never undone
  *	M5	who becomes a voter holds what the quorum held one heartbeat ago
+ *	M15	the voters change only when a majority of the new ones has answered since the request
  *	Y1	at most as many are left out as there are witnesses, never the leader
  *	Y6	nobody is when commits are to be strict
  *	T2	the gate is shut and the target holds what was flushed before a hand-over
@@ -233,6 +234,10 @@ check_new_set(Sim *sim, const SimNode *node, const QuorumView *view, const SimSe
 		sim_fail(sim, SIM_SAFETY, "Y1: node %u leads and is left out", node->id);
 	if (sim->options.strict && led && left_out(before, set) != 0)
 		sim_fail(sim, SIM_SAFETY, "Y6: node %u leaves out %x", node->id, left_out(before, set));
+	if (led && before->votes != set->votes &&
+		sim_bits(set->votes & shared->answered) < sim_set_majority(set))
+		sim_fail(sim, SIM_LIVENESS, "M15: node %u makes voters %x, of whom %x have answered",
+				 node->id, set->votes, shared->answered);
 	if (changed != 0)
 		check_held(sim, node, set);
 	if (view->term >= sim->oracle.newest_term)
@@ -282,6 +287,13 @@ check_new_voter(Sim *sim, const SimNode *node)
 	}
 }
 
+/* Is this a step in which the next set has not been published yet? */
+static bool
+is_prepared(int step)
+{
+	return step == QUORUM_CHANGE_WAIT_VOTERS || step == QUORUM_CHANGE_WAIT_LSN;
+}
+
 /* Before the view is published; node->shared is what was published last. */
 void
 sim_check_set(Sim *sim, SimNode *node, const QuorumView *view)
@@ -300,8 +312,11 @@ sim_check_set(Sim *sim, SimNode *node, const QuorumView *view)
 	{
 		if (!same_id)
 			check_new_set(sim, node, view, &set);
-		if (step == QUORUM_CHANGE_WAIT_LSN && shared->change_step != step)
+		if (is_prepared(step) && !is_prepared(shared->change_step))
+		{
 			check_new_voter(sim, node);
+			shared->answered = UINT32_C(1) << node->index;
+		}
 		if (same_id && step == QUORUM_CHANGE_NONE &&
 			shared->change_step == QUORUM_CHANGE_WAIT_SET &&
 			(sim_bits(storing(sim, set.votes, set.id, true)) < sim_set_majority(&set) ||
