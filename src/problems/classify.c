@@ -69,7 +69,7 @@ check_member(const PgqCluster *cluster, const PgqMemberHealth *member, PgqHealth
 		pgq_report_add(report, member->cut_off ? PGQ_PROBLEM_CUT_OFF :
 					   member->state_unreadable ? PGQ_PROBLEM_STATE_UNREADABLE :
 					   PGQ_PROBLEM_UNREACHABLE, name, describe_absent_member(member));
-	else if (own == PGQ_PROBLEM_KEPT_COMMITS)
+	else if (own == PGQ_PROBLEM_KEPT_COMMITS || (own == PGQ_PROBLEM_OWN_FAULT && member->refuses))
 		pgq_report_add(report, own, name, member->own_reason);
 	else if (member->reported != NULL)
 		(void) snprintf(pgq_report_add(report, member->reported_kind, name, NULL)->text,

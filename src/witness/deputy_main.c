@@ -66,6 +66,11 @@ parse_setting(WitnessSettings *settings, char *argument)
 	else if (value != NULL && strcmp(argument, "pg_port") == 0 &&
 			 parse_bounded_int(value, 65535, &number))
 		settings->pg_port = (uint16) number;
+	else if (value != NULL && strcmp(argument, "reason_kind") == 0 &&
+			 parse_bounded_int(value, 255, &number))
+		settings->reason.kind = (uint8) number;
+	else if (value != NULL && strcmp(argument, "reason") == 0)
+		strlcpy(settings->reason.text, value, sizeof(settings->reason.text));
 	else
 		return value != NULL && witness_set(settings, argument, value, NULL);
 	return true;

@@ -89,6 +89,7 @@ driver_read_facts(void *arg, QuorumEvent *facts)
 	facts->u.facts.secret = pgq_transport_secret_fingerprint();
 	facts->u.facts.space_low = !settings.deputy && witness_disk_is_full();
 	facts->u.facts.copy = find_running_copy();
+	facts->u.facts.reason = settings.reason;
 	return true;
 }
 

@@ -33,6 +33,7 @@ typedef struct WitnessSettings
 	bool		deputy;
 	uint8		priority;
 	uint16		pg_port;
+	QuorumReason reason;		/* why its server is down; may be empty */
 } WitnessSettings;
 
 /* ---- config.c -------------------------------------------------------------- */

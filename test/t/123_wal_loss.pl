@@ -179,6 +179,17 @@ like(output_of('check', $behind), qr/FAIL.*$kept/, 'so does check');
 like($cluster->log_since($intact, 0), qr/keeps its data, and is not rewound/, 'and its server log');
 $intact->restart;
 like_eventually(sub { $cluster->ask($intact, 'SELECT reason FROM quorum.status') }, $kept, 'a restart changes nothing');
+
+# A member requests this itself when its recovery has failed twice.
+$intact->stop;
+PostgreSQL::Test::Utils::append_to_file($intact->data_dir . '/pg_quorum/pgsql_tmp.clone_request', "recovery\nit fails");
+$cluster->start_without_waiting($intact);
+like_eventually(
+	sub { output_of('status', $behind) },
+	qr/$kept.*, and its recovery fails/,
+	'nor does a failure of its recovery');
+$cluster->kill_all($intact);
+$cluster->start($intact);
 is($cluster->ask($intact, 'SELECT count(*) FROM t'), $commits, 'the member keeps the commit');
 my $problem = $cluster->wait_until('the advice', sub { problem_in(output_of('status', $intact), $kept) });
 $commits--;

@@ -4,6 +4,7 @@
 use QuorumTest;
 use QuorumPreload;
 use QuorumRejoin;
+use QuorumState ();
 
 my $flags = PostgreSQL::Test::Utils::tempdir();
 my $cluster = QuorumCluster->new(
@@ -192,6 +193,36 @@ ok(-e evidence($lost, 'recovery'), '... but is damaged');
 $cluster->start($standby);
 has_all_rows($lost, '... and is cloned when there is one');
 ok(!-e evidence($lost, 'recovery'), '... which removes the evidence');
+
+# ---- replay fails on the only standby that has a commit (rule W23) ----
+
+$cluster->wait_for_followers;
+$leader = $cluster->leader;
+my ($failing, $behind) = $cluster->followers;
+my $large_objects =
+  $failing->data_dir . '/' . $leader->safe_psql('postgres', "SELECT pg_relation_filepath('pg_largeobject')");
+$cluster->kill_all($behind);
+$failing->safe_psql('postgres', 'SELECT pg_wal_replay_pause()');
+my $inserted =
+  $leader->safe_psql('postgres', "SELECT pg_current_wal_insert_lsn() - '0/0' FROM lo_from_bytea(4711, 'x')");
+$cluster->kill_all($leader, $failing);
+unlink $large_objects and mkdir $large_objects or die "$large_objects: $!";
+$cluster->start_without_waiting($failing);
+$cluster->start($behind);
+like_eventually(
+	sub {
+		IPC::Run::run([ 'pg_quorum', 'status', '-D', $behind->data_dir ], '<', \undef, '>&', \my $status);
+		return $status;
+	},
+	qr/$failing->{quorum_name}: recovery fails: could not \w+ file/,
+	'status shows the error of a failed replay');
+cmp_ok(QuorumState::of($failing)->{votes_by}[1], '>', $inserted, '... and the member votes by the end of its WAL');
+ok(-d $large_objects, '... and keeps its data');
+$cluster->kill_all($behind);
+$cluster->start($leader);
+is_eventually(sub { $cluster->ask($failing, 'SELECT lo_get(4711)') },
+	'\x78', '... until it has elected a member with its commit, and cloned that one');
+$cluster->start($behind);
 
 # ---- a clone request that is pending during an election ------------------------------------------
 

@@ -159,7 +159,7 @@ fill_member_health(Survey *survey, const Member *member, PgqMemberHealth *info)
 	info->own_kind = endpoint_reason_kind(member->endpoint);
 	if (member->endpoint == NULL &&
 		(electable || strcmp(member->kind, "witness") == 0 || reported_kind == PGQ_PROBLEM_STARTING ||
-		 reported_kind == PGQ_PROBLEM_KEPT_COMMITS))
+		 reported_kind == PGQ_PROBLEM_KEPT_COMMITS || reported_kind == PGQ_PROBLEM_OWN_FAULT))
 	{
 		info->own_reason = reported;
 		info->own_kind = reported_kind;

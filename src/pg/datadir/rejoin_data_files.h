@@ -74,7 +74,7 @@ typedef struct PgqJournal
 	int			attempts;		/* number of attempts started in this term */
 	int64		requested_at;	/* time of the request, as a TimestampTz */
 	QuorumWalPos end;			/* end of the local WAL at the request; zero if a primary that was
-								 * never elected wrote WAL, or if repairs_at_boot is set */
+								 * never elected wrote WAL, or if a repair could not verify it */
 	QuorumWalPos fork;			/* where the local WAL diverges from the leader's; zero if not yet
 								 * known */
 	int			unreachable_count;	/* consecutive starts at which the source was unreachable */
@@ -147,7 +147,8 @@ pgq_journal_has_unelected_writes(const PgqJournal *journal)
 static inline bool
 pgq_journal_can_start_without_clone(const PgqJournal *journal)
 {
-	return journal->phase == PGQ_REJOIN_WANTS_CLONE && journal->end.tli != 0;
+	return journal->phase == PGQ_REJOIN_WANTS_CLONE && journal->end.tli != 0 &&
+		!journal->repairs_at_boot;
 }
 
 /*

@@ -51,6 +51,7 @@
 
 static pid_t deputy_pid = 0;
 static bool stopping = false;
+static QuorumReason reported;	/* what the deputy reports as the reason of this member */
 
 static void on_shutdown_started(const char *message);
 static void start_deputy_on_worker_exit(const char *message);
@@ -162,6 +163,8 @@ pgq_deputy_start(void)
 		psprintf("priority=%d", pgq_priority),
 		psprintf("pg_port=%d", PostPortNumber),
 		psprintf("http_address=%s", pgq_http_address),
+		reported.text[0] != '\0' ? psprintf("reason_kind=%d", reported.kind) : NULL,
+		psprintf("reason=%s", reported.text),
 		NULL
 	};
 
@@ -180,6 +183,19 @@ pgq_deputy_start(void)
 	}
 	else
 		(void) setenv(DEPUTY_PID_ENV, psprintf("%d", (int) deputy_pid), 1);
+}
+
+/*
+ * Like pgq_deputy_start(), but this and later deputies report why the server is down.  A running
+ * one is replaced if it has another reason.
+ */
+void
+pgq_deputy_start_with_reason(const QuorumReason *reason)
+{
+	if (strcmp(reason->text, reported.text) != 0)
+		pgq_deputy_stop();
+	reported = *reason;
+	pgq_deputy_start();
 }
 
 /*

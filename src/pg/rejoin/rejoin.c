@@ -155,7 +155,7 @@ mark_recovering_without_claim(QuorumHardState *hard)
 /*
  * W5.  That it has lost what it acknowledged is durable first (S8).  What somebody wrote after a
  * rewind was asked for the rewind would not see.  A clone that was requested for this start begins
- * in the same way (W10).
+ * in the same way (W10), unless the end of the WAL is known, and stored as the claim (W23).
  */
 static bool
 found_written_alone(PgqJournal *journal, QuorumHardState *hard)
@@ -176,9 +176,12 @@ found_written_alone(PgqJournal *journal, QuorumHardState *hard)
 		pgq_linked_clean();
 		pgq_parking_clean();
 	}
-	mark_recovering_without_claim(hard);
+	if (journal->end.tli == 0)
+		mark_recovering_without_claim(hard);
 	if (!pgq_journal_write(journal))
 		refuse_to_start("the progress file of the rewind could not be written");
+	if (journal->fork.tli != 0)
+		(void) pgq_parking_save(journal->fork.lsn, journal->end.lsn);
 	return true;
 }
 

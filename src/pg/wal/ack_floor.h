@@ -8,11 +8,15 @@
 #include "access/xlogdefs.h"
 
 #include "base/shmem.h"
+#include "timeline.h"
 
 /* Base backups and pg_rewind skip this name. */
 #define PGQ_ACK_FLOOR_FILE	"pg_quorum/pgsql_tmp.ack_floor"
 
 extern const PgqBlock pgq_ack_floor_block;
+
+extern bool pgq_ack_floor_read_at_boot(const QuorumHardState *hard, QuorumWalPos *floor,
+									   QuorumWalPos *confirmed);
 
 /* In the quorum worker. */
 extern bool pgq_ack_floor_load(QuorumHardState *hard);
@@ -29,5 +33,7 @@ extern XLogRecPtr pgq_ack_floor_of_primary(XLogRecPtr flush);
 /* In any process. */
 extern void pgq_ack_floor_note_commit(XLogRecPtr lsn);
 extern QuorumWalPos pgq_ack_floor_confirmed(void);
+extern bool pgq_ack_floor_leader_lacks_commits(const PgqTimelines *history, QuorumWalPos confirmed,
+											   QuorumWalPos end, char *reason);
 
 #endif							/* PGQ_ACK_FLOOR_H */

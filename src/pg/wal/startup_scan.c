@@ -13,7 +13,8 @@
  *
  * That scan runs in the backlog receiver while the startup process replays.  After the crash of a
  * primary, the startup process also scans before it replays, to set minRecoveryPoint (rule W22).
- * No process writes WAL during a scan.
+ * The postmaster scans for a member that is to be cloned before its recovery (rule W23).  No process
+ * writes WAL during a scan.
  */
 #include "postgres.h"
 
@@ -182,8 +183,10 @@ check_end(XLogReaderState *reader, QuorumWalPos end, const ControlFileData *cont
 	Scan	   *scan = reader->private_data;
 
 	/* A restartpoint may then have removed the file that we were about to read. */
-	if (end.lsn < GetCurrentReplayRecPtr(NULL))
+	if (IsUnderPostmaster && end.lsn < GetCurrentReplayRecPtr(NULL))
 		return "Replay has overtaken the verification.";
+	if (!IsUnderPostmaster && end.lsn <= control->checkPoint)
+		return "The last checkpoint record is missing or damaged.";
 	if (scan->backup_start != InvalidXLogRecPtr && scan->backup_end.tli == 0)
 		return "The data were copied, and the WAL ends before the end of that backup.";
 	if (scan->copies_database)
@@ -197,12 +200,20 @@ check_end(XLogReaderState *reader, QuorumWalPos end, const ControlFileData *cont
 	if (end.lsn < scan->backup_end.lsn && !scan->read_failed)
 		return NULL;
 
-	/* Only the walreceiver can make recovery abandon such a record (rule P5). */
-	if (scan->last_page / wal_segment_size > end.lsn / wal_segment_size)
+	/* Only the walreceiver can make recovery abandon such a record (rule P5).  A vote need not. */
+	if (IsUnderPostmaster && scan->last_page / wal_segment_size > end.lsn / wal_segment_size)
 		return "An incomplete record crosses a segment boundary.";
 	if (has_later_wal(reader, end, scan->last_page))
 		return "An invalid record is followed by more WAL.";
 	return scan->read_failed ? "A WAL segment could not be read." : NULL;
+}
+
+/* Return true if a recovery has begun on these data, and pg_control describes what they need. */
+static bool
+has_begun_recovery(const ControlFileData *control)
+{
+	return (control->state == DB_IN_CRASH_RECOVERY || control->state == DB_IN_ARCHIVE_RECOVERY ||
+			control->state == DB_SHUTDOWNED_IN_RECOVERY) && !pgq_file_exists(BACKUP_LABEL_FILE);
 }
 
 /*
@@ -210,7 +221,8 @@ check_end(XLogReaderState *reader, QuorumWalPos end, const ControlFileData *cont
  * Otherwise returns the reason why only recovery can find the end of the WAL.
  *
  * Redo must have begun.  Before that, PostgreSQL has not copied a backup label into pg_control, nor
- * checked that the checkpoint and minRecoveryPoint are in the history of its target timeline.
+ * checked that the checkpoint and minRecoveryPoint are in the history of its target timeline.  In
+ * the postmaster, that must have happened at an earlier start.
  */
 const char *
 pgq_startup_scan(PgqScanResult *result)
@@ -223,11 +235,15 @@ pgq_startup_scan(PgqScanResult *result)
 	bool		is_valid;
 
 	/* Replay updates the file all the time. */
-	LWLockAcquire(ControlFileLock, LW_SHARED);
+	if (IsUnderPostmaster)
+		LWLockAcquire(ControlFileLock, LW_SHARED);
 	is_valid = pgq_controlfile_read(DataDir, &control);
-	LWLockRelease(ControlFileLock);
+	if (IsUnderPostmaster)
+		LWLockRelease(ControlFileLock);
 	if (!is_valid)
 		return "The control file could not be read.";
+	if (!IsUnderPostmaster && !has_begun_recovery(&control))
+		return "Recovery has not begun on these data.";
 
 	/* A rewind counts as a backup of a standby.  That of a primary ends with a record instead. */
 	scan.backup_start = control.backupStartPoint;
