@@ -10,7 +10,7 @@ use warnings;
 
 use constant {
 	MAJOR => 3,
-	MINOR => 7,
+	MINOR => 8,
 	RESIGN => 8,
 	INVITE => 10,
 	LEADER => 3,
@@ -33,7 +33,7 @@ sub head
 sub resign
 {
 	my (%field) = @_;
-	return head(RESIGN, %field) . pack 'C L< C', POSTMASTER_DIED, 0, 0;
+	return head(RESIGN, %field) . pack 'C L< C Q<', POSTMASTER_DIED, 0, 0, 0;
 }
 
 # "Join my cluster as node `to`."  members: { id => name }, of which each shall become a voter.
