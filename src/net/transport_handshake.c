@@ -394,8 +394,8 @@ pgq_take_welcome(PgqPeer *peer, uint64 now, const char **why)
 		QuorumSetId theirs = named_set(peer, &welcome.who);
 
 		/* M14.  That removal may never have taken effect, and we may have the only good data. */
-		peer->offers_set = removed && theirs.term != 0 && theirs.term < pgq_transport->set_id.term &&
-			peer->member.kind != QUORUM_LEARNER;
+		peer->offers_set = removed && theirs.term != 0 &&
+			theirs.term < pgq_transport->set_id.term && peer->member.kind != QUORUM_LEARNER;
 		peer->asked_to_retry = peer->offers_set;
 		log_refused_welcome(peer, "Reason given by the other member", welcome.verdict,
 							removed && !peer->offers_set);

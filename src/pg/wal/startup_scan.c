@@ -13,8 +13,8 @@
  *
  * That scan runs in the backlog receiver while the startup process replays.  After the crash of a
  * primary, the startup process also scans before it replays, to set minRecoveryPoint (rule W22).
- * The postmaster scans for a member that is to be cloned before its recovery (rule W23).  No process
- * writes WAL during a scan.
+ * The postmaster scans for a member that is to be cloned before its recovery (rule W23).  No
+ * process writes WAL during a scan.
  */
 #include "postgres.h"
 
