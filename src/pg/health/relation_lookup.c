@@ -25,7 +25,6 @@
 
 #include "base/background_worker.h"
 #include "base/shmem.h"
-#include "compat_pages.h"
 #include "net/clock.h"
 #include "relation_lookup.h"
 
