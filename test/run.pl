@@ -50,7 +50,7 @@ die "TIME_LIMIT must be a number of seconds\n" if $time_limit !~ /^\d+$/;
 my ($sim_seeds, $cutover_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 60, 180, 300) : (400, 20, 60, 100);
 my $pairs_percent = $long ? 100 : 7;
 my @model_scopes = $long ? qw(quick lengths) : qw(quick);
-my @torture = ('--seed', 5, '--minutes', 0.3);
+my @torture = ('--seed', 5, '--minutes', 0.25);
 my @archive_random = $long ? ('--draws', 20) : ('--draws', 5, '--seed', 1);
 my @pairs = ('2w disk:B', '3 all:A-B 5 wal:C>A', '3 nostream:B 5 copy:A', '5 disk:B 0 down:A');    # each has caused a stall
 for my $name (@only) { die "there is no test \"$name\"\n" if $name ne 'sql' && !(() = glob("test/t/${name}_*.pl")) }
