@@ -227,4 +227,18 @@ like(
 	qr/cannot send the history of timeline $timeline because a quorum has not confirmed it/,
 	'the history of an unconfirmed timeline is not sent');
 
+# ---- pg_rewind of a server outside the cluster ----
+
+# A copy that has run with the library has a link in place of the key directory.
+$leader = $cluster->wait_for_leader;
+$leader->safe_psql('postgres', q{CHECKPOINT; INSERT INTO t VALUES ('h_common')});
+$cluster->wait_until('the last timeline', sub { rows($outside) =~ /h_common/ });
+$outside->promote;
+$outside->safe_psql('postgres', 'SET synchronous_commit = local; CREATE TABLE diverged ()');
+$outside->stop('fast');
+symlink 'pgsql_tmp/pgsql_tmp.quorum', $outside->data_dir . '/pgsql_tmp.quorum' or die "symlink: $!";
+command_ok([ 'pg_rewind', '-N', '-D', $outside->data_dir, '--source-server=' . $leader->connstr('postgres') ],
+	'pg_rewind works for a server outside the cluster');
+is(join(' ', glob($outside->data_dir . '/pgsql_tmp*')), '', '... and does not copy the keys');
+
 done_testing();

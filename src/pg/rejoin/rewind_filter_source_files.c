@@ -12,6 +12,9 @@
  * pg_rewind has no option to exclude files, so the source's backend replaces its query with one
  * that lists only PostgreSQL's data.  If a future pg_rewind sends a different query, that query
  * runs unchanged.
+ *
+ * For a server outside the cluster, only the key directory is left out.  Its secret must not spread,
+ * and pg_rewind would fail on the link to it, which the source reports as a directory.
  */
 #include "postgres.h"
 
@@ -25,6 +28,7 @@
 
 #include "datadir/rejoin_data_files.h"
 #include "rejoin.h"
+#include "shared/key_directory.h"
 
 /* Start of the query with which pg_rewind lists the files of the source. */
 #define FILE_LIST_QUERY_PREFIX	"WITH RECURSIVE files (path, filename, size, isdir) AS"
@@ -59,18 +63,24 @@
 	"SELECT path, size, isdir, pg_tablespace_location(oid)" \
 	" FROM entries LEFT JOIN pg_tablespace ON path = 'pg_tblspc/' || oid"
 
-static Query *build_replacement_query(void);
-
 /*
  * If "text" is pg_rewind's file list query, overwrite *query with our restricted version and return
- * true.  Called from post_parse_analyze_hook in the session of a member's pg_rewind.
+ * true.  "for_member" tells whose pg_rewind this is.  Called from post_parse_analyze_hook.
  */
 bool
-pgq_rewind_replace_file_list_query(const char *text, Query *query)
+pgq_rewind_replace_file_list_query(const char *text, Query *query, bool for_member)
 {
-	if (strncmp(text, FILE_LIST_QUERY_PREFIX, strlen(FILE_LIST_QUERY_PREFIX)) != 0)
+	if (text == NULL ||
+		likely(strncmp(text, FILE_LIST_QUERY_PREFIX, strlen(FILE_LIST_QUERY_PREFIX)) != 0) ||
+		strchr(text, ';') != NULL)
 		return false;
-	*query = *build_replacement_query();
+	text = for_member ?
+		pgq_rewind_file_list_sql(RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) :
+								 GetXLogInsertRecPtr()) :
+		psprintf("SELECT * FROM (%s\n) AS files (path) WHERE NOT pg_catalog.starts_with(path, '%s')",
+				 text, PGQ_KEY_DIR_PARENT);
+	*query = *parse_analyze_fixedparams(linitial_node(RawStmt, raw_parser(text, RAW_PARSE_DEFAULT)),
+										text, NULL, 0, NULL);
 	return true;
 }
 
@@ -94,14 +104,4 @@ pgq_rewind_file_list_sql(XLogRecPtr end)
 		size = TYPEALIGN_DOWN(PGQ_REWIND_PAD_UNIT, XLogSegmentOffset(end - 1, wal_segment_size)) +
 			2 * PGQ_REWIND_PAD_UNIT;
 	return psprintf(REPLACEMENT_SQL, names.data, last + 8, size);
-}
-
-static Query *
-build_replacement_query(void)
-{
-	const char *text = pgq_rewind_file_list_sql(RecoveryInProgress() ? GetXLogReplayRecPtr(NULL) :
-												GetXLogInsertRecPtr());
-
-	return parse_analyze_fixedparams(linitial_node(RawStmt, raw_parser(text, RAW_PARSE_DEFAULT)),
-									 text, NULL, 0, NULL);
 }
