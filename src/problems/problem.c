@@ -105,7 +105,7 @@ const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT] = {
 	[PGQ_PROBLEM_UNFOLLOWABLE] = {PGQ_FAILURE, .text = OWN_REASON,
 		.reason = PGQ_UNFOLLOWABLE_TEXT},
 	[PGQ_PROBLEM_LOST_SLOT] = {PGQ_FAILURE, .text = OWN_REASON, .reason = PGQ_LOST_SLOT_TEXT,
-		.advice = "Create the slot again and resynchronize its consumer, or run on the leader:",
+		.advice = "Create the slot again and resynchronize its consumer, or run on that member:",
 		.command = "SELECT quorum.forget_lost_slot('NAME')", .is_sql = true},
 	[PGQ_PROBLEM_NO_WORKER_SLOT_BY_OPTION] = {PGQ_WARNING, .text = OWN_REASON,
 		.reason = PGQ_NO_WORKER_SLOT_TEXT PGQ_ON_COMMAND_LINE_TEXT,

@@ -160,7 +160,7 @@ my ($standby) = $cluster->followers;
 my $leader = $cluster->leader;
 SKIP:
 {
-	skip 'a standby can decode from PostgreSQL 16 on', 7 if $version < 16;
+	skip 'a standby can decode from PostgreSQL 16 on', 8 if $version < 16;
 	my $peek =
 	  q{SELECT count(*) > 0 FROM pg_logical_slot_peek_binary_changes('here', NULL, NULL, 'proto_version', '1', 'publication_names', 'pub')};
 	my $making = fork() // die "fork: $!";
@@ -218,6 +218,7 @@ SKIP:
 	$cluster->start_without_waiting($standby);
 	$cluster->wait_for_followers;
 	is($cluster->on($standby, $findings), $lost, 'check reports that a rewind has removed it');
+	is_eventually(sub { $cluster->ask($standby, 'SELECT reason FROM quorum.status') }, $lost, '... and so does status');
 	is($cluster->on($standby, "SELECT quorum.forget_lost_slot('here')") . $cluster->on($standby, $findings),
 		't', '... until the loss is acknowledged there');
 }

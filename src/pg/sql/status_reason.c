@@ -507,6 +507,8 @@ pgq_reason_for_node_status(const QuorumView *view, QuorumReason *reason)
 		describe_archive_backlog(reason);
 	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER)
 		pgq_lost_slots_describe(reason);
+	if (is_empty(reason))
+		pgq_removed_slots_describe(reason);
 	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER)
 		(void) pgq_reason_for_slow_failover(view, reason);
 	if (is_empty(reason))
