@@ -31,7 +31,7 @@ sub start_waiting_commit
 
 system_or_bail(qw(initdb -N -k --auth-local=peer --auth-host=scram-sha-256 -D), directory(1));
 add_settings(1, "unix_socket_directories = '$sockets'", 'max_wal_senders = 12', 'wal_retrieve_retry_interval = 100ms');
-add_settings(1, 'max_connections = 12');
+add_settings(1, 'max_connections = 12', 'wal_level = logical');
 my $rules = slurp_file(directory(1) . '/pg_hba.conf');
 truncate(directory(1) . '/pg_hba.conf', 0);
 append_to_file(directory(1) . '/pg_hba.conf', "local all app trust\n$rules");
@@ -45,6 +45,15 @@ add_settings(1, 'synchronous_standby_names = reserve', $has_slot_list ? 'synchro
 pg_ctl(1, 'reload');
 wait_until('synchronous replication', sub { ask(1, 'SELECT sync_state FROM pg_stat_replication') eq 'sync' });
 
+pg_ctl(2, 'stop');
+like(
+	join(' ', run_it('pg_quorum', 'init', place(1), @settings, qw(--yes --restart))),
+	qr/^1 .*commits wait for synchronous_standby_names = 'reserve'/s,
+	'init refuses while the synchronous standby is absent');
+is(ask(1, 'SELECT count(*) FROM pg_file_settings WHERE name ~ $$^quorum$$'), 0, '... and has changed nothing');
+pg_ctl(2, 'start');
+ask(1, 'SELECT pg_create_logical_replication_slot($$capture$$, $$pgoutput$$)') // die if $has_slot_list;
+
 command_succeeds('init', 'init', place(1), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
 	qw(--yes --restart));
 is(ask(1, 'SHOW synchronous_standby_names'), 'reserve', 'the standby is still synchronous')
@@ -54,10 +63,24 @@ is(ask(1, 'SHOW synchronized_standby_slots'), 'reserve', '... and subscribers wa
 
 command_succeeds('a learner joins', 'join', place(3), @settings, '--kind=learner', "\@$token");
 unlike(log_of(1), qr/terminating walsender/, '... and the standby stays connected');
+if ($has_slot_list)
+{
+	is(ask(1, 'SELECT failover FROM pg_replication_slots WHERE slot_name = $$capture$$'),
+		'f', 'a logical slot does not begin to wait for it');
+	ask(1, 'SELECT pg_drop_replication_slot($$capture$$)') // die;
+}
 
 pg_ctl(2, 'stop');
 is(ask(1, 'SET synchronous_commit = off; INSERT INTO t VALUES (2) RETURNING id'),
 	2, 'an asynchronous commit does not wait for it');
+like_eventually(
+	sub { (run_it('pg_quorum', 'status', '-D', directory(1)))[1] },
+	qr/n1: commits wait for absent standbys in synchronous_standby_names/,
+	'status names the setting');
+like(
+	join(' ', run_it('pg_quorum', 'join', place(2), @settings, '--restored', '--kind=learner', "\@$token")),
+	qr/^1 .*commits wait for synchronous_standby_names.*as a voter/s,
+	'the standby cannot become a learner');
 my $client = start_waiting_commit(3);
 is((pg_ctl(1, 'restart'))[0], 0, 'the primary can restart while a commit waits');
 ok(!$client->finish, '... which is not acknowledged');

@@ -499,6 +499,9 @@ pgq_reason_for_node_status(const QuorumView *view, QuorumReason *reason)
 	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER && pgq_sync_names_await_second_voter())
 		pgq_reason_set(reason, PGQ_PROBLEM_AWAITS_SECOND_VOTER,
 					   "after the major upgrade, commits wait until a standby has joined as a voter");
+	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER && pgq_sync_names_lack_standbys())
+		pgq_reason_set(reason, PGQ_PROBLEM_AWAITS_SECOND_VOTER,
+					   "commits wait for absent standbys in synchronous_standby_names, or for a second voter");
 	if (is_empty(reason) && self != NULL)
 		pgq_health_describe_faults(self->lacks & QUORUM_DEGRADED_SEVERE, reason);
 	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER && view->standby_cluster)

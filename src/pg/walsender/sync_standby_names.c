@@ -85,6 +85,24 @@ pgq_sync_names_await_second_voter(void)
 }
 
 /*
+ * Return true if synchronous_standby_names is the user's, and the connected standbys do not satisfy
+ * it.  Commits then wait, unless they are asynchronous by default.
+ */
+bool
+pgq_sync_names_lack_standbys(void)
+{
+	SyncRepStandbyData *standbys;
+	int			count;
+
+	if (!pgq_sync_names_are_foreign() || SyncRepConfig == NULL ||
+		synchronous_commit <= SYNCHRONOUS_COMMIT_LOCAL_FLUSH)
+		return false;
+	count = SyncRepGetCandidateStandbys(&standbys);
+	pfree(standbys);
+	return count < SyncRepConfig->num_sync;
+}
+
+/*
  * If the quorum worker has changed which standbys must acknowledge a commit, set
  * synchronous_standby_names in this walsender and release the commits that are now satisfied.
  * Called in each iteration of a member's walsender loop.

@@ -19,6 +19,8 @@ extern bool pgq_sync_names_are_foreign(void);
 
 extern bool pgq_sync_names_await_second_voter(void) pg_attribute_hot;
 
+extern bool pgq_sync_names_lack_standbys(void);
+
 extern void pgq_sync_names_apply_in_walsender(void);
 
 extern void pgq_sync_names_note_remote_apply(XactEvent event) pg_attribute_hot;
