@@ -180,8 +180,9 @@ my $failed = "password authentication failed for user \n";
 
 # Background WAL can make the standby lag briefly, which changes the error.
 is_eventually(sub { failed_logins('dbname=nowhere') }, $failed, 'a failed login causes no connection to the leader');
-is(failed_logins('options=-cquorum.connect_to=leader'),
-	"asked $failed", '... except for the leader, since a standby may not know that it lags');
+is( failed_logins('options=-cquorum.connect_to=leader'),
+	"asked $failed",
+	'... except for the leader, since a standby may not know that it lags');
 ask($near, 'SELECT pg_wal_replay_pause()');
 ask($leader, 'CREATE TABLE unreplayed ()') // die;
 wait_until('the standby lags', sub { inquiries_for('quiet') >= 4 });

@@ -139,7 +139,9 @@ $cluster->wait_for_replay($_) for @standbys;
 sub place_with_option
 {
 	my ($node, $route) = @_;
-	my ($code, $name, $error) = $node->psql('postgres', 'SHOW quorum.node_name',
+	my ($code, $name, $error) = $node->psql(
+		'postgres',
+		'SHOW quorum.node_name',
 		connstr => $node->connstr('postgres') . " user=report options=-cquorum.connect_to=$route");
 	return $code ? $error : $name;
 }
@@ -149,7 +151,7 @@ like_eventually(
 	qr/cannot forward the session to the leader/,
 	'a connection option alone does not lead from a read replica to the leader');
 is(place_with_option($voter, 'leader'), $leader->{quorum_name}, '... but from a voter');
-is(place($replica, 'app'),              $leader->{quorum_name}, '... and a setting of the role does');
+is(place($replica, 'app'), $leader->{quorum_name}, '... and a setting of the role does');
 configure($_, 'ALTER SYSTEM SET quorum.serve_reads = off') for @standbys;
 like_eventually(
 	sub { place_with_option($replica, 'standby') },
@@ -162,7 +164,8 @@ $cluster->on_leader('ALTER ROLE report RESET quorum.allow_proxy');
 $cluster->wait_for_replay($_) for @standbys;
 
 configure($voter, 'ALTER SYSTEM RESET quorum.serve_reads');
-is_eventually(sub { place_with_option($replica, 'standby') }, $voter->{quorum_name}, 'a reader may get another standby');
+is_eventually(sub { place_with_option($replica, 'standby') }, $voter->{quorum_name},
+	'a reader may get another standby');
 my ($script, $output) = ("SHOW quorum.node_name;\n", '');
 my $reader = IPC::Run::start(
 	[ 'psql', '-XAtq', $replica->connstr('postgres') . ' user=report options=-cquorum.connect_to=standby' ],
