@@ -58,6 +58,7 @@ C
 my $cluster = QuorumCluster->new('applier', nodes => 3, lease => 10000, conf => <<"CONF");
 dynamic_library_path = '\$libdir:@{[ $library =~ s{/[^/]*$}{}r ]}'
 max_worker_processes = 16
+max_prepared_transactions = 1
 quorum.allow_local_commit = on
 CONF
 my $leader = $cluster->leader;
@@ -153,10 +154,11 @@ unlike(
 $cluster->start($leader);
 $cluster->wait_for_followers;
 $leader = $cluster->leader;
+$leader->safe_psql('postgres', q{BEGIN; INSERT INTO t DEFAULT VALUES; PREPARE TRANSACTION 'p'});
 my @clients = map { $cluster->session($leader) } 1 .. 2;
 @senders = split /\n/, $cluster->on($leader, 'SELECT pid FROM pg_stat_replication');
 QuorumProcesses::suspend(@senders);
-$clients[0]->send('INSERT INTO t DEFAULT VALUES');
+$clients[0]->send(q{COMMIT PREPARED 'p'});
 $clients[1]->send(q{DO 'BEGIN INSERT INTO t DEFAULT VALUES; COMMIT; RAISE LOG ''the commit has returned''; END'});
 is_eventually(sub { $cluster->on($leader, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'}) },
 	2, 'two clients wait for the quorum');

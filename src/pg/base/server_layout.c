@@ -62,7 +62,7 @@ typedef struct CallbackItem
 
 bool		pgq_layout_statistics_match = true;
 bool		pgq_layout_buffers_match = true;
-bool		pgq_layout_has_other_utility_hook = true;
+bool		pgq_layout_has_other_utility_hook = false;
 
 static int
 running_version(void)
