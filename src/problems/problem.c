@@ -150,7 +150,7 @@ const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT] = {
 		.text = "another release than that of this command runs on {detail}",
 		.advice = "Install the same release on all hosts, and restart the members and witnesses that do not run it."},
 	[PGQ_PROBLEM_STANDBY_CLUSTER] = {PGQ_NOTE,
-		.text = "this cluster is read-only because of a major upgrade: it replicates from another cluster, which accepts the writes",
+		.text = "this cluster is read-only because of a major upgrade",
 		.reason = PGQ_STANDBY_CLUSTER_TEXT,
 		.advice = "If all servers of the other cluster are permanently lost, give up the commits that have not arrived here. Run on the host of {member}:",
 		.command = "pg_quorum upgrade --lost", .on_member = true},

@@ -211,9 +211,6 @@
 #define pgq_hba_close(file) ((void) FreeFile(file))
 #endif
 
-/* Whether DETACH PARTITION CONCURRENTLY adds a CHECK constraint in the given server version. */
-#define PGQ_DETACH_ADDS_CONSTRAINT(version_num)	((version_num) < 190000)
-
 /*
  * Disable transaction_timeout, with a connection option or in the current process.  The timeout was
  * added in PostgreSQL 17, and also runs during session startup.
@@ -372,17 +369,6 @@ pgq_slot_set_persistency(ReplicationSlotPersistency persistency)
 #else
 #define PGQ_LOGICAL_WAL_LEVEL	WAL_LEVEL_LOGICAL
 #define PGQ_NEEDS_COLLATE		true
-#endif
-
-/*
- * Add a table to a subscription in the ready state.  PostgreSQL 17 added the retain_lock parameter.
- */
-#if PG_VERSION_NUM >= 170000
-#define pgq_add_subscription_table(subscription, table) \
-	AddSubscriptionRelState((subscription), (table), SUBREL_STATE_READY, InvalidXLogRecPtr, false)
-#else
-#define pgq_add_subscription_table(subscription, table) \
-	AddSubscriptionRelState((subscription), (table), SUBREL_STATE_READY, InvalidXLogRecPtr)
 #endif
 
 /* Acquire a slot; raises an error if it is in use.  PostgreSQL 18 added error_if_invalid. */

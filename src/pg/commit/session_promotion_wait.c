@@ -133,7 +133,7 @@ pgq_session_wait_arm_for_startup_xact(void)
  * has lost WAL.
  */
 void
-pgq_session_wait_for_promotion_or_cutover(XactEvent event)
+pgq_session_wait_for_promotion(XactEvent event)
 {
 	if (event != XACT_EVENT_PRE_COMMIT)
 		return;

@@ -12,7 +12,7 @@
 #include "core/quorum_types.h"
 
 extern void pgq_session_wait_arm_for_startup_xact(void) pg_attribute_hot;
-extern void pgq_session_wait_for_promotion_or_cutover(XactEvent event) pg_attribute_hot;
+extern void pgq_session_wait_for_promotion(XactEvent event) pg_attribute_hot;
 
 extern bool pgq_session_is_admin_or_monitor(void);
 
