@@ -47,7 +47,7 @@ my $jobs_most = $ENV{JOBS} || $quick || $cores < `nproc` ? $jobs : $cores + 8;
 # Variables such as ROUNDS or MINUTES can make a program run for hours.  Such runs name at most three programs.
 my $time_limit = $ENV{TIME_LIMIT} // ($quick ? 600 : @only && @only <= 3 ? 0 : 1800);
 die "TIME_LIMIT must be a number of seconds\n" if $time_limit !~ /^\d+$/;
-my ($sim_seeds, $cutover_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 60, 180, 300) : (400, 20, 60, 100);
+my ($sim_seeds, $site_seeds, $manual_seeds) = $long ? (1200, 180, 300) : (400, 60, 100);
 my $pairs_percent = $long ? 100 : 7;
 my @model_scopes = $long ? qw(quick lengths) : qw(quick);
 my @torture = ('--seed', 5, '--minutes', 0.25);
@@ -350,10 +350,9 @@ sub pairs_of_faults
 sub simulators_and_model
 {
 	heading('the core alone');
-	if (commands($cores, [ 'simulator builds', @quiet, 'sim-build', 'cutover-build' ], [ 'model builds', @quiet, 'model-build' ]))
+	if (commands($cores, [ 'simulator builds', @quiet, 'sim-build' ], [ 'model builds', @quiet, 'model-build' ]))
 	{
 		commands($cores, [ "simulator, $sim_seeds seeds", 'build/sim/quorum_sim', '--seeds', $sim_seeds, '--base', 1 ],
-			[ "two clusters that follow each other, seeds 1 to $cutover_seeds", 'build/sim/quorum_cutover', '--seeds', $cutover_seeds, '--base', 1 ],
 			[ "simulator, manual failover, $manual_seeds seeds", 'build/sim/quorum_sim', '--manual', '--seeds', $manual_seeds, '--base', 1 ],
 			[ "simulator, two sites, $site_seeds seeds", 'build/sim/quorum_sim', '--sites', '--seeds', $site_seeds, '--base', 1 ],
 			map { [ "model, every state of the scope $_", 'build/model/quorum_model', '--scope', $_ ] } @model_scopes);

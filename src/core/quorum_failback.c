@@ -20,7 +20,7 @@
 /*
  * Return true if this leader may start an automatic switchover to a preferred member now.  It must
  * be accepting commits, and nothing must be in progress that a switchover would disturb, such as a
- * member set change, an operator request, a pause, a base backup, a rewind, a cutover or a site
+ * member set change, an operator request, a pause, a base backup, a rewind, a demotion or a site
  * takeover.
  */
 static bool
@@ -31,7 +31,7 @@ can_fail_back_now(const QuorumNode *node)
 		!quorum_paused(node) && !node->config.manual_failover &&
 		!node->facts.occupied && !node->facts.stopping &&
 		quorum_rewind_find_blocker(node) == QUORUM_NO_NODE &&
-		node->leading.gives_turn == 0 && !node->hard.members.standby_cluster &&
+		!node->hard.members.standby_cluster &&
 		!quorum_has_voters_at_other_site(node);
 }
 

@@ -38,8 +38,7 @@ typedef enum QuorumNoteType
 	QUORUM_NOTE_PAUSED,			/* automatic failover was paused */
 	QUORUM_NOTE_RESUMED,
 	QUORUM_NOTE_FORCED,			/* an operator forced peer to become leader without a majority */
-	QUORUM_NOTE_CLUSTER_DEMOTED,	/* client writes moved to another cluster; why is the cutover
-									 * number */
+	QUORUM_NOTE_CLUSTER_DEMOTED,	/* client writes moved to another cluster; why is the turn */
 	QUORUM_NOTE_CLUSTER_PROMOTED,
 	QUORUM_NOTE_ELECTION_WITHHELD,	/* in automatic mode, peer would have been elected */
 	QUORUM_NOTE_HANDOVER_WITHHELD	/* in automatic mode, this leader would have given way */

@@ -445,9 +445,8 @@ quorum_on_admin(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin
 			quorum_takeover_start_querying_voters(node, admin);
 			break;
 		case QUORUM_ADMIN_DEMOTE_CLUSTER:
-		case QUORUM_ADMIN_DECLINE_TURN:
 		case QUORUM_ADMIN_PROMOTE_CLUSTER:
-			quorum_cutover_handle_request(node, update, admin);
+			quorum_demotion_handle_request(node, update, admin);
 			break;
 		case QUORUM_ADMIN_SET_ZONE:
 		case QUORUM_ADMIN_SET_SITE:

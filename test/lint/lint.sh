@@ -117,7 +117,7 @@ while read -r file; do
 done <"$work/new" | grep '^[a-z]' >"$work/files"
 list_unchecked_formats >"$work/unchecked"
 if grep -q '^c ' "$work/files"; then
-	"${MAKE:-make}" -nB --no-print-directory all core next unit-build sim-build pairs-build cutover-build scenarios-build model-build writer fuzz-build \
+	"${MAKE:-make}" -nB --no-print-directory all core next unit-build sim-build pairs-build scenarios-build model-build writer fuzz-build \
 		build/drill/lease_check.so build/recipes/recipe.o >"$work/commands" || { echo "Bail out! make does not say how it compiles"; exit 1; }
 else
 	: >"$work/commands"

@@ -20,7 +20,7 @@ use strict;
 use warnings;
 use feature 'state';
 
-my @fast = qw(unit scenario sim pairs cutover model);
+my @fast = qw(unit scenario sim pairs model);
 my %known = map { $_ => 1 } @fast, qw(fuzz tap torture year);
 
 # Rules whose loss lost commits or made two leaders in other systems: none may be without a mutant.
@@ -291,13 +291,13 @@ sub complaints
 
 # ---- for people ---------------------------------------------------------------------------
 
-my %title = (fuzz => 'fuzz_%s', unit => 'test_%s', scenario => 'scenario %s', sim => 'simulator%s', pairs => 'pairs%s', cutover => 'two clusters%s', model => 'model%s', tap => '%s', torture => 'torture%s', year => 'a year%s');
+my %title = (fuzz => 'fuzz_%s', unit => 'test_%s', scenario => 'scenario %s', sim => 'simulator%s', pairs => 'pairs%s', model => 'model%s', tap => '%s', torture => 'torture%s', year => 'a year%s');
 
 sub told
 {
 	my ($kill) = @_;
 	my @words = @{ $kill->{words} };
-	my $words = join ' ', $kill->{kind} =~ /^(sim|pairs|cutover|model|torture|year)$/ ? map({ " `$_`" } join(' ', @words) || ()) : @words;
+	my $words = join ' ', $kill->{kind} =~ /^(sim|pairs|model|torture|year)$/ ? map({ " `$_`" } join(' ', @words) || ()) : @words;
 	my $name = sprintf $title{ $kill->{kind} }, $words;
 	my $told = defined $kill->{says} ? "$name: $kill->{says}" : $name;
 	return defined $kill->{seconds} ? "$told ($kill->{seconds} s)" : $told;

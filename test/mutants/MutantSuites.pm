@@ -16,7 +16,7 @@ use POSIX ();
 use QuorumNodes;
 use Time::HiRes qw(time sleep);
 
-my %limit = (unit => 60, fuzz => 60, scenario => 60, sim => 400, pairs => 400, cutover => 400, model => 900, tap => 900, year => 1800, quick => 1800, build => 1800);
+my %limit = (unit => 60, fuzz => 60, scenario => 60, sim => 400, pairs => 400, model => 900, tap => 900, year => 1800, quick => 1800, build => 1800);
 
 # Waits of the tests on real servers: short, for most mutants die of one that is in vain.
 my $patience = 60;
@@ -126,7 +126,7 @@ sub checked
 
 # ---- what needs no server -----------------------------------------------------------------
 
-my %include = ('test/sim' => '-Itest/sim', 'test/scenarios' => '-Itest/sim', 'test/sim/pairs' => '-Itest/sim', 'test/sim/cutover' => '-Itest/sim', 'test/model' => '-Itest/model', 'test/core' => '-Itest/core -Isrc -Ibuild/http',
+my %include = ('test/sim' => '-Itest/sim', 'test/scenarios' => '-Itest/sim', 'test/sim/pairs' => '-Itest/sim', 'test/model' => '-Itest/model', 'test/core' => '-Itest/core -Isrc -Ibuild/http',
 	'src/http' => '-Isrc -Ibuild/http', 'src/problems' => '-Isrc', 'src/net' => '-Isrc', 'src/bin/up' => '-Isrc');
 
 # Objects of these sources in $into, made when they are not there.
@@ -165,7 +165,7 @@ sub sources_of
 	my ($self, $kind, $word) = @_;
 	return ($self->sources('src/core'), $self->sources('test/sim')) if $kind eq 'sim';
 	return ($self->sources('src/core'), $self->sources('test/sim', qr{/main\.c$}), $self->sources('test/scenarios')) if $kind eq 'scenario';
-	return ($self->sources('src/core'), $self->sources('test/sim', qr{/main\.c$}), $self->sources("test/sim/$kind")) if $kind =~ /^(?:pairs|cutover)$/;
+	return ($self->sources('src/core'), $self->sources('test/sim', qr{/main\.c$}), $self->sources("test/sim/$kind")) if $kind eq 'pairs';
 	return ($self->sources('src/core'), $self->sources('test/model')) if $kind eq 'model';
 	my %tested = (hardware_id => 'src/net/hardware_id_unique.c', up_decision => 'src/bin/up/up_decision.c');
 	return ($self->sources('src/core'), $word eq 'http' ? ($self->sources('src/problems'), $self->sources('src/http')) : (), $tested{$word} // (), $self->sources('test/core', qr{/test_}), "test/core/test_$word.c");
@@ -186,7 +186,7 @@ sub program
 	return $program if -e $program;
 	$self->checked($self->{make}, '-s', '--no-print-directory', 'build/http/http_page_parts.h') if $name eq 'unit-http';
 	my @objects = ($self->objects($self->{objects}, @shared), $self->objects("$self->{dir}/mutant", @own));
-	$self->checked($ENV{CC} || 'gcc', $kind eq 'cutover' ? '-Wl,--wrap=quorum_message_decode' : (), '-o', $program, @objects);
+	$self->checked($ENV{CC} || 'gcc', '-o', $program, @objects);
 	return $program;
 }
 
@@ -276,8 +276,6 @@ sub command_of
 	return ($self->program('sim'), '--jobs', $self->{changed} || defined $break ? 1 : 2, '--seeds', number_of($kill, 'seeds', 2000), '--base', number_of($kill, 'base', 1), (number_of($kill, 'zones', 0) ? '--zones' : ()), (number_of($kill, 'sites', 0) ? '--sites' : ()), @break)
 	  if $kind eq 'sim';
 	return ($self->program('pairs'), '--only', number_of($kill, 'only'), $word) if $kind eq 'pairs';
-	return ($self->program('cutover'), '--jobs', $self->{changed} || defined $break ? 1 : 2, '--seeds', number_of($kill, 'seeds', 200), '--base', number_of($kill, 'base', 1), @break)
-	  if $kind eq 'cutover';
 
 	# The liveness check could meet another invariant first than the one that the list names.
 	return ($self->program('model'), '--set', 'calm=0', map({ ('--set', $_) } grep { !/^break=/ } @{ $kill->{words} }), @break,
@@ -367,7 +365,7 @@ sub judge
 	my $skipped = $status == 0 ? skip_reason($says, @lines) : undef;
 	return ('skipped', $seconds, $skipped) if defined $skipped;
 	return ('passes', $seconds, $last) if $status == 0 || ($kill->{kind} eq 'model' && $status == 2);
-	return ('error', $seconds, $last) if $status == 126 || ($status == 1 && $kill->{kind} =~ /^(sim|pairs|cutover|model)$/);
+	return ('error', $seconds, $last) if $status == 126 || ($status == 1 && $kill->{kind} =~ /^(sim|pairs|model)$/);
 	return (defined $says ? 'fails' : 'dies', $seconds, $last);
 }
 

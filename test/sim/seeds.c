@@ -1,6 +1,6 @@
 /*
  * seeds.c
- *	  Running many seeds in parallel, for quorum_sim and quorum_cutover.
+ *	  Running many seeds in parallel.
  */
 #include "seeds.h"
 

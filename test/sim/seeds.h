@@ -1,6 +1,6 @@
 /*
  * seeds.h
- *	  Running many seeds in parallel, for quorum_sim and quorum_cutover.
+ *	  Running many seeds in parallel.
  */
 #ifndef SEEDS_H
 #define SEEDS_H

@@ -3,7 +3,7 @@
  *	  Reject writes and applications in a cluster that a major upgrade has replaced.
  *
  * The member set records that the cluster is demoted to a "standby cluster" (see
- * src/core/quorum_cutover.c).  Its leader rejects commits (rule Z1).  New sessions there are
+ * src/core/quorum_demotion.c).  Its leader rejects commits (rule Z1).  New sessions there are
  * read-only, so that libpq and other drivers move on to a writable server (target_session_attrs).
  *
  * Its rows and privileges become outdated, so only roles that may read all data in any case can

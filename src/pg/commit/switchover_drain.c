@@ -44,7 +44,6 @@
 #include "boot/boot.h"
 #include "switchover_drain.h"
 #include "commit_gate_and_lease.h"
-#include "standby_cluster_readonly.h"
 #include "wal/block_wal_writes.h"
 
 /*
@@ -429,8 +428,8 @@ wait_for_switchover_abort(void)
 	uint64		until = pgq_now_mono() + SWITCHOVER_TIMEOUT_US + pgq_round_trips_us(4);
 
 	set_disconnect_mode(PGQ_DISCONNECT_DEFERRED_WAITING);
-	while (!pgq_drain_clients_can_fail_over() && !pgq_standby_cluster_forbids_commit() &&
-		   !ProcDiePending && PostmasterIsAlive() && pgq_now_mono() < until)
+	while (!pgq_drain_clients_can_fail_over() && !ProcDiePending &&
+		   PostmasterIsAlive() && pgq_now_mono() < until)
 	{
 		if (pgq_gate_is_open() && !pgq_drain_in_progress())
 		{

@@ -3,7 +3,7 @@
  *	  SQL functions with which a major upgrade makes the old cluster read-only, or writable again.
  *
  * These functions run in the calling backend and pass requests to the quorum worker.  The protocol
- * is in src/core/quorum_cutover.c, and commit/standby_cluster_readonly.c rejects the writes.
+ * is in src/core/quorum_demotion.c, and commit/standby_cluster_readonly.c rejects the writes.
  */
 #include "postgres.h"
 
