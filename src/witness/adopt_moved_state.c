@@ -39,8 +39,8 @@ print_member_attributes(const QuorumMember *self)
 }
 
 /*
- * Print this member's name, ID and attributes, then the PostgreSQL address of each other member with
- * data, one item per line.  With "origin", also print where this member itself used to run.
+ * Print this member's name, ID and attributes, then the PostgreSQL address of each other member
+ * with data, one item per line.  With "origin", also print where this member itself used to run.
  */
 static void
 print_members(const QuorumHardState *hard, bool origin)

@@ -304,7 +304,8 @@ pgq_proxy_route(const PgqLoginProfile *profile)
 	if (profile->is_privileged || !pgq_proxy_is_allowed(profile) ||
 		ignores_server_setting(profile, source))
 		return PGQ_ROUTE_HERE;
-	if (route == PGQ_ROUTE_LEADER && !pgq_proxy_may_write_through(pgq_proxy_local_node_id(), profile))
+	if (route == PGQ_ROUTE_LEADER &&
+		!pgq_proxy_may_write_through(pgq_proxy_local_node_id(), profile))
 		return PGQ_ROUTE_HERE;
 	return route;
 }

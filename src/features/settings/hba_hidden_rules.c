@@ -314,7 +314,8 @@ pgq_hba_require_reject_rules_in_force(const List *lines, const char *rules, cons
 
 		if (rule->auth_method != uaReject || !list_member(added, makeString(rule->rawline)))
 			continue;
-		tolerated = rejects_all_others(lines, foreach_current_index(cell)) ? COVERS_SOME : COVERS_NONE;
+		tolerated = rejects_all_others(lines, foreach_current_index(cell)) ?
+			COVERS_SOME : COVERS_NONE;
 		for (int i = 0; i < foreach_current_index(cell); i++)
 		{
 			const HbaLine *line = list_nth(lines, i);

@@ -83,7 +83,7 @@ check_database_files(PgqReportFinding report, const QuorumMemberView *self)
 	PgqInspectionResult result;
 	bool		is_complete = inspect_databases(&result);
 
-	/* Hundreds of databases take longer than a check should.  Damage is reported once it is found. */
+	/* Hundreds of databases outlast a check.  Damage is reported as soon as it is found. */
 	if (!is_complete && pgq_inspection_makes_progress())
 		report("ok", NULL, NULL, "the files of the databases on %s are being inspected in the background",
 			   self->member.name);

@@ -100,7 +100,9 @@ on_signal(int number, siginfo_t *info, void *context)
 static void
 replace_handler(HeldSignal *signal)
 {
-	struct sigaction ours = {.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO | SA_RESTART | SA_ONSTACK};
+	struct sigaction ours = {
+		.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO | SA_RESTART | SA_ONSTACK
+	};
 
 	(void) sigaction(signal->number, &ours, &signal->real);
 	if (signal->real.sa_handler == SIG_IGN || signal->real.sa_handler == SIG_DFL)

@@ -102,7 +102,8 @@ pgq_confirmed_wal_publish(const QuorumView *view)
 
 	remember_position((QuorumWalPos) {view->term, lsn});
 	if (view->leader != QUORUM_NO_NODE)
-		pgq_early_replay_note_leader(view->term, leader != NULL && leader->position.tli == view->term ?
+		pgq_early_replay_note_leader(view->term,
+									 leader != NULL && leader->position.tli == view->term ?
 									 leader->position.lsn : InvalidXLogRecPtr);
 }
 

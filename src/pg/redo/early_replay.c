@@ -133,7 +133,8 @@ pgq_early_replay_load(bool was_primary)
 		return;
 	memcpy(&saved, bytes, sizeof(saved));
 	range->flushed = saved.flushed;
-	if (range->boot_id[0] != '\0' && strncmp(saved.boot_id, range->boot_id, sizeof(saved.boot_id)) == 0)
+	if (range->boot_id[0] != '\0' &&
+		strncmp(saved.boot_id, range->boot_id, sizeof(saved.boot_id)) == 0)
 		range->end = saved.end;
 }
 
@@ -333,7 +334,8 @@ pgq_early_replay_wait_before_query(List *range_table, int timeout_ms)
 {
 	uint64		deadline;
 
-	if (likely(pg_atomic_read_u32(&shared->hides_rows) == 0) || !pgq_redo_reads_user_table(range_table))
+	if (likely(pg_atomic_read_u32(&shared->hides_rows) == 0) ||
+		!pgq_redo_reads_user_table(range_table))
 		return;
 	deadline = pgq_now_mono() + (uint64) timeout_ms * 1000;
 	while (has_replayed_early_commit())

@@ -13,8 +13,8 @@
  * that lists only PostgreSQL's data.  If a future pg_rewind sends a different query, that query
  * runs unchanged.
  *
- * For a server outside the cluster, only the key directory is left out.  Its secret must not spread,
- * and pg_rewind would fail on the link to it, which the source reports as a directory.
+ * For a server outside the cluster, only the key directory is left out.  Its secret must not
+ * spread, and pg_rewind would fail on the link to it, which the source reports as a directory.
  */
 #include "postgres.h"
 

@@ -3,9 +3,9 @@
  *	  Report a logical slot that was created on a standby, and that a rewind or clone has removed.
  *
  * Such a slot exists only on its own server (slot_marker.c), so the cluster's list of slots
- * (lost_slots.c) does not cover it.  Every rewind or clone runs while the postmaster starts.  Before
- * it, we create an empty file for each such slot in a directory that both preserve.  A file is
- * deleted as soon as a slot of its name exists, or by quorum.forget_lost_slot().  The remaining
+ * (lost_slots.c) does not cover it.  Every rewind or clone runs while the postmaster starts.
+ * Before it, we create an empty file for each such slot in a directory that both preserve.  A file
+ * is deleted as soon as a slot of its name exists, or by quorum.forget_lost_slot().  The remaining
  * files are the lost slots.
  */
 #include "postgres.h"

@@ -102,7 +102,8 @@ conn_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli)
 static int
 conn_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 {
-	int			length = (real_functions->walrcv_receive) (resolve_connection(conn), buffer, wait_fd);
+	int			length = (real_functions->walrcv_receive) (resolve_connection(conn), buffer,
+														   wait_fd);
 
 	if (length > 0 && pgq_shared->stream.pid == MyProcPid)
 		pgq_early_replay_note_message(pgq_shared->stream.tli, *buffer, length);
@@ -223,7 +224,8 @@ await_replay_of_early_wal(QuorumTerm term)
 
 	end.lsn = GetWalRcvFlushRecPtr(NULL, &end.tli);
 	pgq_early_replay_note_leader(term, InvalidXLogRecPtr);
-	if (first_conn != NULL && pgq_early_replay_is_early(end) && pgq_backlog_is_worth_handover(end.tli))
+	if (first_conn != NULL && pgq_early_replay_is_early(end) &&
+		pgq_backlog_is_worth_handover(end.tli))
 		proc_exit(0);
 }
 

@@ -73,7 +73,8 @@ pgq_sync_names_await_second_voter(void)
 	bool		is_reset;
 	bool		is_alone;
 
-	if (likely(SyncRepStandbyNames == NULL || strcmp(SyncRepStandbyNames, PGQ_SECOND_VOTER_NAME) != 0))
+	if (likely(SyncRepStandbyNames == NULL ||
+			   strcmp(SyncRepStandbyNames, PGQ_SECOND_VOTER_NAME) != 0))
 		return false;
 	LWLockAcquire(SyncRepLock, LW_SHARED);
 	is_reset = WalSndCtl->sync_standbys_status == SYNC_STANDBY_INIT;
