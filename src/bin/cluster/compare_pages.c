@@ -10,8 +10,8 @@
  *    has changed on any member is in use, and is not compared.  Each member had an unchanged page
  *    at the WAL position that we waited for, so the members differ at the same position.
  * 3. Have the leader look up the relation.  Some operations write a file at another time than its
- *    WAL: a truncation, a drop, and the build of a new relation.  The lookup waits for a truncation,
- *    and finds no relation in the other cases.
+ *    WAL: a truncation, a drop, and the build of a new relation.  The lookup waits for a
+ *    truncation, and finds no relation in the other cases.
  * 4. Repeat step 2.
  *
  * Two versions of a page differ only if both their LSNs and their masked contents do.  A full-page
@@ -194,7 +194,8 @@ read_digests(Comparison *comparison, Page *pages, int count)
 	}
 	for (int i = 0; i < comparison->member_count && comparison->error == NULL; i++)
 	{
-		int64		next_ms = monotonic_ms() + 1 + count * comparison->page_size * 1000 / comparison->bytes_per_second;
+		int64		next_ms = monotonic_ms() + 1 +
+			count * comparison->page_size * 1000 / comparison->bytes_per_second;
 		PGresult   *result = query_member(comparison, comparison->members[i], DIGESTS_SQL,
 										  lengthof(values), values);
 		int64		ahead_ms = next_ms - monotonic_ms();
@@ -253,16 +254,18 @@ versions_differ(const PgqPageDigest *a, const PgqPageDigest *b)
 	if (!has_contents(a))
 		return has_contents(b) && versions_differ(b, a);
 	if (has_contents(b))
-		return memcmp(a->lsn, b->lsn, sizeof(a->lsn)) != 0 && memcmp(a->crc, b->crc, sizeof(a->crc)) != 0;
+		return memcmp(a->lsn, b->lsn, sizeof(a->lsn)) != 0 &&
+			memcmp(a->crc, b->crc, sizeof(a->crc)) != 0;
 
 	/* A hash index grows by a blank page, which it writes independently of its WAL record. */
-	return b->kind == PGQ_PAGE_INVALID || (b->kind == PGQ_PAGE_ABSENT && a->kind == PGQ_PAGE_FILLED);
+	return b->kind == PGQ_PAGE_INVALID ||
+		(b->kind == PGQ_PAGE_ABSENT && a->kind == PGQ_PAGE_FILLED);
 }
 
 /*
  * Return true if the member's version of the page is wrong: it is invalid although another member
- * has the page, or it differs from a majority.  Members that lack the page form no majority, because
- * the only copy must not be replaced.
+ * has the page, or it differs from a majority.  Members that lack the page form no majority,
+ * because the only copy must not be replaced.
  */
 static bool
 is_wrong(const Comparison *comparison, const Page *page, int member)
@@ -284,7 +287,7 @@ is_wrong(const Comparison *comparison, const Page *page, int member)
 	return false;
 }
 
-/* Find two members that differ on the page, although neither is wrong.  Returns false if none do. */
+/* Find two members that differ on the page, although neither is wrong, or return false. */
 static bool
 find_dispute(const Comparison *comparison, const Page *page, int *first, int *second)
 {
@@ -406,7 +409,8 @@ list_files(Comparison *comparison, size_t *count)
 
 		files = pg_realloc(files, (listed + PQntuples(result)) * sizeof(RelationFile));
 		for (int row = 0; row < PQntuples(result); row++)
-			files[listed++] = (RelationFile) {pg_strdup(PQgetvalue(result, row, 0)), get_number(result, row, 1)};
+			files[listed++] = (RelationFile) {pg_strdup(PQgetvalue(result, row, 0)),
+											  get_number(result, row, 1)};
 		PQclear(result);
 	}
 	if (listed > 0)
@@ -563,7 +567,8 @@ compare_pages(const Survey *survey, int rate_kb, CheckCounts *report)
 		return;
 	}
 	comparison.majority = copies / 2 + 1;
-	comparison.batch_pages = (int) Min(BATCH_PAGES, comparison.bytes_per_second / comparison.page_size);
+	comparison.batch_pages = (int) Min(BATCH_PAGES,
+									   comparison.bytes_per_second / comparison.page_size);
 	comparison.suspects = pg_malloc(SUSPECTS_MAX * sizeof(Page));
 	if (wait_for_replay(&comparison))
 		compare_all_files(&comparison);

@@ -836,7 +836,7 @@ pgq_log_level_set_to_log(PgqLogLevel *value, void **extra, GucSource source, Pgq
 #define pgq_init_buffer_tag(tag, files, block)	INIT_BUFFERTAG(tag, files, MAIN_FORKNUM, block)
 #endif
 
-/* BufferIsDirty() needs a stronger lock than a share lock.  PostgreSQL 19 widened the state word. */
+/* BufferIsDirty() needs more than a share lock.  PostgreSQL 19 widened the state word. */
 #if PG_VERSION_NUM >= 190000
 #define pgq_buffer_is_dirty(buffer) \
 	((pg_atomic_read_u64(&GetBufferDescriptor((buffer) - 1)->state) & BM_DIRTY) != 0)

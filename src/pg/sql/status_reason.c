@@ -453,6 +453,20 @@ describe_lack_of_leader(const QuorumView *view, QuorumReason *reason)
 		describe_election_obstacle(view, reason);
 }
 
+/* On the leader, describe what all commits wait for, if anything. */
+static void
+describe_waiting_commits(const QuorumView *view, QuorumReason *reason)
+{
+	if (!view->gate_open)
+		describe_closed_gate(view, reason);
+	if (is_empty(reason) && pgq_sync_names_await_second_voter())
+		pgq_reason_set(reason, PGQ_PROBLEM_AWAITS_SECOND_VOTER,
+					   "after the major upgrade, commits wait until a standby has joined as a voter");
+	if (is_empty(reason) && pgq_sync_names_lack_standbys())
+		pgq_reason_set(reason, PGQ_PROBLEM_AWAITS_SECOND_VOTER,
+					   "commits wait for absent standbys in synchronous_standby_names, or for a second voter");
+}
+
 /*
  * Set *reason to the most serious problem of this server, for the column "reason" of quorum.status,
  * and return its text, which is empty if there is none.  "view" may be NULL.
@@ -494,14 +508,8 @@ pgq_reason_for_node_status(const QuorumView *view, QuorumReason *reason)
 		*reason = view->not_electable;
 	if (is_empty(reason))
 		describe_stalled_replay(self, reason);
-	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER && !view->gate_open)
-		describe_closed_gate(view, reason);
-	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER && pgq_sync_names_await_second_voter())
-		pgq_reason_set(reason, PGQ_PROBLEM_AWAITS_SECOND_VOTER,
-					   "after the major upgrade, commits wait until a standby has joined as a voter");
-	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER && pgq_sync_names_lack_standbys())
-		pgq_reason_set(reason, PGQ_PROBLEM_AWAITS_SECOND_VOTER,
-					   "commits wait for absent standbys in synchronous_standby_names, or for a second voter");
+	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER)
+		describe_waiting_commits(view, reason);
 	if (is_empty(reason) && self != NULL)
 		pgq_health_describe_faults(self->lacks & QUORUM_DEGRADED_SEVERE, reason);
 	if (is_empty(reason) && view->role == QUORUM_ROLE_LEADER && view->standby_cluster)
