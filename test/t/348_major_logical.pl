@@ -45,9 +45,10 @@ sub fail_over
 
 create_cluster('pg_quorum', @old);
 my $release = QuorumMajorUpgrade::release();
+my $new_command = QuorumMajorUpgrade::program('pg_quorum');
 $ENV{PATH} = QuorumMajorUpgrade::bindir($release) . ":$ENV{PATH}" if $release;
 mkdir directory(4), 0700;    # otherwise QuorumStrict would run the old version's initdb
-create_cluster(QuorumMajorUpgrade::program('pg_quorum'), @new);
+create_cluster($new_command, @new);
 is(int(ask(4, 'SHOW server_version_num') / 10000), $release // QuorumMajorUpgrade::major(), 'a second cluster');
 
 ask(1, q{CREATE ROLE app LOGIN PASSWORD 'known'});
