@@ -481,6 +481,9 @@ put_keepalive_instead(const char *data)
 
 	memcpy(keepalive + 1, data + 1 + sizeof(uint64), 2 * sizeof(uint64));
 	real_methods->putmessage_noblock('d', keepalive, sizeof(keepalive));
+
+	/* Pending output would keep try_send_early() from timing the flush and from sending. */
+	(void) real_methods->flush_if_writable();
 }
 
 /* A read replica that was a voter a moment ago must not pass on its early WAL (rule U2). */
