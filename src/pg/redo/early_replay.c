@@ -345,8 +345,8 @@ pgq_early_replay_wait_before_query(List *range_table, int timeout_ms)
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("cannot read tables until a leader confirms the last commits of this standby"),
 					 errdetail("This standby has replayed commits that their leader may never have written to disk."),
-					 errhint("Retry when this standby follows a leader. To read its data regardless, stop "
-							 "it, remove \"%s\" from its data directory, and start it.", RANGE_FILE)));
+					 errhint("Retry when this standby follows a leader. To read its data regardless, set "
+							 "quorum.read_consistency to local.")));
 		(void) ConditionVariableTimedSleep(&shared->changed, POLL_MS, PG_WAIT_EXTENSION);
 	}
 	ConditionVariableCancelSleep();
