@@ -133,7 +133,7 @@ pgq_rejoin_restart_for_rewind_or_clone(const QuorumMember *source, QuorumTerm te
 		strlcpy(reason, "this member has voted in a later term than the leader's", QUORUM_REASON_SIZE);
 	else if (!pgq_journal_read(&last))
 		strlcpy(reason, "the progress file of the last rewind cannot be read", QUORUM_REASON_SIZE);
-	if (reason[0] != '\0' || !pgq_rejoin_can_rewind(reason))
+	if (reason[0] != '\0' || !pgq_rejoin_meets_rewind_requirements(reason))
 		return false;
 
 	memset(&journal, 0, sizeof(journal));
@@ -156,6 +156,10 @@ pgq_rejoin_restart_for_rewind_or_clone(const QuorumMember *source, QuorumTerm te
 		if (!plan_retry_or_clone(&journal, &last, reason))
 			return false;
 	}
+
+	/* This runs a program, so it must not be repeated while the retry delay lasts. */
+	if (!pgq_preflight_can_start(reason))
+		return false;
 	journal.term = term;
 	journal.source = source->id;
 	strlcpy(journal.source_name, source->name, sizeof(journal.source_name));
