@@ -281,7 +281,8 @@ is_wrong(const Comparison *comparison, const Page *page, int member)
 		for (int j = 0; j < comparison->member_count; j++)
 			votes += has_contents(&page->digests[j]) && versions_differ(own, &page->digests[j]) &&
 				!versions_differ(&page->digests[i], &page->digests[j]);
-		if (votes >= comparison->majority || own->kind == PGQ_PAGE_INVALID)
+		if (votes >= comparison->majority ||
+			(own->kind == PGQ_PAGE_INVALID && page->digests[i].kind == PGQ_PAGE_FILLED))
 			return true;
 	}
 	return false;
