@@ -10,8 +10,8 @@
  * PostgreSQL's own files are not changed before that, so a backup, an older release or a plain
  * server finds an ordinary standby.  Backups and pg_rewind skip the links because of their prefix.
  *
- * LIST_FILE begins with the position of the checkpoint and PostgreSQL's counter of fake LSNs.  Each
- * further line has the tablespace, the database and the name of one file.
+ * LIST_FILE begins with the position of the checkpoint, PostgreSQL's counter of fake LSNs and the
+ * checksum version.  Each further line has the tablespace, the database and the name of one file.
  */
 #include "postgres.h"
 
@@ -35,7 +35,7 @@
 
 #define LIST_FILE		"pg_quorum/pgsql_tmp.unlogged"
 #define LINK_PREFIX		"pgsql_tmp.unlogged."
-#define HEAD_FORMAT		"%llx %llx\n"
+#define HEAD_FORMAT		"%llx %llx %u\n"
 
 /* The counter of fake LSNs is within so many bytes of the private XLogCtlData. */
 #define COUNTER_OFFSET_MAX	384
@@ -52,6 +52,7 @@ typedef struct KeptFiles
 {
 	unsigned long long checkpoint;
 	unsigned long long fake_lsn;
+	unsigned int checksum_version;	/* pg_checksums would skip the links */
 	List	   *files;			/* of KeptFile, grouped by directory */
 } KeptFiles;
 
@@ -76,7 +77,7 @@ read_list(KeptFiles *kept)
 	list = AllocateFile(LIST_FILE, "r");
 	if (list == NULL)
 		return true;
-	if (fscanf(list, HEAD_FORMAT, &kept->checkpoint, &kept->fake_lsn) != 2)
+	if (fscanf(list, HEAD_FORMAT, &kept->checkpoint, &kept->fake_lsn, &kept->checksum_version) != 3)
 		kept->checkpoint = InvalidXLogRecPtr;
 	while (fscanf(list, "%u %u %63s", &tablespace, &database, name) == 3)
 	{
@@ -199,7 +200,7 @@ make_links(const ControlFileData *control)
 
 	initStringInfo(&text);
 	appendStringInfo(&text, HEAD_FORMAT, (unsigned long long) control->checkPoint,
-					 (unsigned long long) control->unloggedLSN);
+					 (unsigned long long) control->unloggedLSN, control->data_checksum_version);
 	head_length = text.len;
 	list_tablespace(&text, DEFAULTTABLESPACE_OID, "base");
 	foreach_dir_entry(entry, "pg_tblspc")
@@ -233,6 +234,7 @@ renew_links(void *unused)
 		pgq_controlfile_read(DataDir, &control) && !pgq_file_exists(BACKUP_LABEL_FILE);
 
 	if (may_keep && read_list(&kept) && kept.checkpoint == control.checkPoint &&
+		kept.checksum_version >= control.data_checksum_version &&
 		(control.state == DB_IN_ARCHIVE_RECOVERY || control.state == DB_SHUTDOWNED_IN_RECOVERY))
 		return;
 	remove_links();
