@@ -40,6 +40,7 @@
 #define OLDEST_NEEDED	"000000000000000000000000"	/* for %r: the command may remove no file */
 
 #define SECOND_US			UINT64CONST(1000000)
+#define DAMAGED_RETRY_MAX_US	(1800 * SECOND_US)
 #define DAY_US				(86400 * SECOND_US)
 #define INTERVAL_US			(120 * SECOND_US)	/* a fault must be reported within five minutes */
 #define PAUSE_US			(2 * SECOND_US)	/* after a test that has passed */
@@ -123,7 +124,7 @@ read_file(const char *name, TimeLineID tli)
 	if (!valid && IsXLogFileName(name) && stat(FETCHED_FILE, &st) == 0 && st.st_size > XLOG_BLCKSZ)
 	{
 		strlcpy(known.damaged_segment, name, sizeof(known.damaged_segment));
-		known.damaged_retry_at = pgq_now_mono() + (now - failing_since);
+		known.damaged_retry_at = pgq_now_mono() + Min(now - failing_since, DAMAGED_RETRY_MAX_US);
 	}
 	(void) unlink(FETCHED_FILE);
 	strlcpy(test.failed_file, valid ? "" : name, sizeof(test.failed_file));
