@@ -463,7 +463,7 @@ describe_waiting_commits(const QuorumView *view, QuorumReason *reason)
 		pgq_reason_set(reason, PGQ_PROBLEM_AWAITS_SECOND_VOTER,
 					   "after the major upgrade, commits wait until a standby has joined as a voter");
 	if (is_empty(reason) && pgq_sync_names_lack_standbys())
-		pgq_reason_set(reason, PGQ_PROBLEM_AWAITS_SECOND_VOTER,
+		pgq_reason_set(reason, PGQ_PROBLEM_OWN_FAULT,
 					   "commits wait for absent standbys in synchronous_standby_names, or for a second voter");
 }
 
