@@ -177,11 +177,16 @@ PgqProgramOutcome
 pgq_program_try(const char *name, const char *const *arguments, char *last_line)
 {
 	uint64		until = try_until = pgq_now_mono() + TRY_LIMIT_US;
+	PgqProgram	program = pgq_program_start(name, arguments, NULL);
+	bool		started = program.pid != 0;
+	char		path[MAXPGPATH];
 	bool		succeeded;
 
 	last_line[0] = '\0';
-	succeeded = pgq_program_run(name, arguments, NULL, keep_last_line, last_line);
+	succeeded = pgq_program_finish(&program, NULL, keep_last_line, last_line);
 	try_until = 0;
+	if (!started && pgq_program_find(name, path))
+		return PGQ_PROGRAM_NOT_STARTED;
 	return succeeded ? PGQ_PROGRAM_SUCCEEDED :
 		pgq_now_mono() < until ? PGQ_PROGRAM_FAILED : PGQ_PROGRAM_TIMED_OUT;
 }

@@ -86,7 +86,8 @@ typedef enum PgqProgramOutcome
 {
 	PGQ_PROGRAM_SUCCEEDED,
 	PGQ_PROGRAM_FAILED,
-	PGQ_PROGRAM_TIMED_OUT
+	PGQ_PROGRAM_TIMED_OUT,
+	PGQ_PROGRAM_NOT_STARTED		/* this process could not fork, or open a pipe */
 } PgqProgramOutcome;
 
 /* Set by a process that may exit in pgq_program_try(), so that it does not delay a shutdown. */

@@ -72,6 +72,8 @@ pgq_preflight_describe_program(const char *name, PgqProgramOutcome outcome, cons
 
 	if (!pgq_program_find(name, path))
 		return pgq_because(problem, "could not execute program \"%s\": %m", name);
+	if (outcome == PGQ_PROGRAM_NOT_STARTED)
+		return pgq_because(problem, "could not create a process for program \"%s\"", name);
 	return pgq_because(problem, "program \"%s\" %s%s%s", name, outcome == PGQ_PROGRAM_FAILED ? "fails" : "hangs",
 					   line[0] != '\0' ? ": " : "", line);
 }
@@ -119,7 +121,7 @@ pgq_preflight_prepare_switchover(void)
 /*
  * Test whether a new postmaster could start with the current configuration files and the installed
  * PostgreSQL.  Unless that succeeds, "problem" (QUORUM_REASON_SIZE bytes) receives the reason.  A
- * timeout proves nothing, because the host may only be slow.  Must not be called in the postmaster.
+ * timeout or a failed fork proves nothing about the files.  Must not be called in the postmaster.
  */
 PgqProgramOutcome
 pgq_preflight_try_start(char *problem)

@@ -105,8 +105,8 @@ pgq_preflight_check_binary(char *problem)
 		!parse_version(psprintf(" %s", GetConfigOption("server_version", false, false)), &running))
 		return true;
 	outcome = pgq_program_try(my_exec_path, (const char *const[]) {"--version", NULL}, line);
-	if (outcome == PGQ_PROGRAM_TIMED_OUT)
-		return true;			/* the host may only be slow; local_probe.c reports it */
+	if (outcome == PGQ_PROGRAM_TIMED_OUT || outcome == PGQ_PROGRAM_NOT_STARTED)
+		return true;			/* the host may only be busy; local_probe.c reports it */
 	if (outcome == PGQ_PROGRAM_FAILED || !parse_version(line, &installed))
 		return pgq_because(problem, "the installed program \"postgres\" does not run");
 	if (installed.major != running.major)
