@@ -73,7 +73,7 @@ like(
 	'init names the role and the setting that a policy needs');
 append_to_file($allow_hashes, '');
 command_or_bail(@init);
-ask(1, 'CREATE ROLE app LOGIN; CREATE TABLE t ()');
+ask(1, 'CREATE ROLE app LOGIN; ALTER ROLE app SET quorum.connect_to = leader; CREATE TABLE t ()');
 prepend_rule(1, 'host all app all trust');
 command_or_bail('join', place(2), @settings, '--kind=learner', "\@$token");
 command_or_bail('join', place($delayed), @settings, '--delay=10h', "\@$token");
