@@ -14,7 +14,9 @@ int fdatasync(int fd)
 	return 0;
 }
 C
-my $cluster = QuorumCluster->new('saved', nodes => 3, lease => 2000);
+
+# Replay would also sleep before a commit that was sent early (rule U6), with the same wait event.
+my $cluster = QuorumCluster->new('saved', nodes => 3, lease => 2000, conf => "quorum.early_wal = off\n");
 my $leader = $cluster->leader;
 
 $leader->safe_psql('postgres', 'CREATE TABLE t (id serial); CREATE TABLE finished ()');
