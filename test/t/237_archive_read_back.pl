@@ -203,7 +203,8 @@ for my $round ('a regular test', 'another one')
 		sub {
 			$_->reload, findings($_) for $cluster->nodes;
 			return !grep {
-				!grep { /history/ } asked($_)
+				!grep { /history/ }
+				  asked($_)
 			} $cluster->nodes;
 		});
 }

@@ -234,7 +234,10 @@ pgq_layout_register_last_xact_callback(XactCallback callback)
 	CallbackItem *item = find_xact_callbacks();
 
 	if (item == NULL)
+	{
 		report_mismatch("XactCallbackItem", NULL);
+		pg_unreachable();
+	}
 	while (item->next != NULL)
 		item = item->next;
 	last.callback = callback;
