@@ -47,6 +47,12 @@ static const struct
 	{"primary_conninfo", RESTRICTION_MANAGED},
 	{"primary_slot_name", RESTRICTION_MANAGED},
 	{"promote_trigger_file", RESTRICTION_MANAGED},
+	{"archive_cleanup_command", RESTRICTION_MANAGED},
+	{"idle_replication_slot_timeout", RESTRICTION_MANAGED},
+	{"recovery_end_command", RESTRICTION_MANAGED},
+	{"recovery_min_apply_delay", RESTRICTION_MANAGED},
+	{"restore_command", RESTRICTION_MANAGED},
+	{"wal_receiver_create_temp_slot", RESTRICTION_MANAGED},
 	{"recovery_target", RESTRICTION_MANAGED},
 	{"recovery_target_action", RESTRICTION_MANAGED},
 	{"recovery_target_inclusive", RESTRICTION_MANAGED},
@@ -188,7 +194,7 @@ is_wildcard_address(const char *value)
 
 /*
  * Raise an error if this parameter or value cannot be set cluster-wide.  A reset (NULL value) is
- * always allowed.
+ * always allowed, also for a parameter that an earlier release has stored.
  */
 static void
 require_setting_allowed(const PgqBroadcastItem *setting)
