@@ -41,6 +41,7 @@ extern PGresult *sql_get_rows(PGconn *conn, const char *sql);
 extern char *sql_get_value(PGconn *conn, const char *sql);
 extern char *sql_get_value_or_exit(PGconn *conn, const char *sql);
 extern bool sql_get_optional_value(PGconn *conn, const char *sql, char **value);
+extern char *sql_setting_names(int classes);
 
 extern bool sql_exec_statements_from_query(PGconn *source, const char *sql, int count,
 										   const char *const *values, PGconn *conn);

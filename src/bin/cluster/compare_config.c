@@ -10,6 +10,7 @@
 
 #include "bin/host/member_config_files.h"
 #include "bin/host/setup.h"
+#include "shared/setting_classes.h"
 
 /* The members on which a value must be the same. */
 typedef enum Scope
@@ -29,14 +30,9 @@ typedef struct Comparison
 
 #define SAME_VERSION	"install the same version on every member"
 #define SAME_VALUE		"set the same value on every member"
-#define LIMIT(name) \
-	{name, UNDELAYED, SAME_VALUE "; a standby with a lower value than the leader must be restarted", NULL}
-#define CLUSTER(name)	{name, ALL_MEMBERS, NULL, NULL}	/* decides how the cluster behaves */
-#define RESULTS(name)	{name, VOTERS, NULL, NULL}	/* changes the results of queries */
-#define PRIMARY(name)	{name, VOTERS, NULL, NULL}	/* has no effect until the member leads */
 
-/* A member's release may lack a setting.  Settings for memory, planning and logging may differ. */
-static const Comparison comparisons[] = {
+/* The comparisons that need a query of their own. */
+static const Comparison special_comparisons[] = {
 	{"the PostgreSQL version", ALL_MEMBERS, SAME_VERSION, "pg_catalog.current_setting('server_version')"},
 	{"the pg_quorum version", ALL_MEMBERS, SAME_VERSION,
 	"SELECT default_version FROM pg_catalog.pg_available_extensions WHERE name = 'pg_quorum'"},
@@ -47,34 +43,12 @@ static const Comparison comparisons[] = {
 		"indexes may return wrong results after a failover; use the same operating system version",
 	"SELECT pg_catalog.pg_database_collation_actual_version(oid) FROM pg_catalog.pg_database"
 	" WHERE datname = pg_catalog.current_database()"},
-	LIMIT("max_connections"), LIMIT("max_worker_processes"),
-	LIMIT("max_wal_senders"), LIMIT("max_prepared_transactions"),
-	LIMIT("max_locks_per_transaction"),
 	{"WAL archiving", VOTERS,
 		"a leader that does not archive ends point-in-time recovery; set archive_mode and "
 		"archive_command on every voter",
 	"CASE pg_catalog.current_setting('archive_mode') WHEN 'off' THEN 'off' ELSE 'on' END"},
-
-	CLUSTER("quorum.allow_drills"), CLUSTER("quorum.allow_local_commit"), CLUSTER("quorum.automatic_failover"),
-	CLUSTER("quorum.death_proof"), CLUSTER("quorum.heartbeat_interval"), CLUSTER("quorum.keep_logical_slots"),
-	CLUSTER("quorum.keep_slots"), CLUSTER("quorum.promotion_limit"), CLUSTER("quorum.site_lag_timeout"),
-	CLUSTER("quorum.site_max_lag"), CLUSTER("quorum.strict"), CLUSTER("quorum.take_back_after"), CLUSTER("wal_level"),
-
-	PRIMARY("autovacuum"), PRIMARY("track_counts"), PRIMARY("vacuum_defer_cleanup_age"),
-	PRIMARY("archive_timeout"), PRIMARY("password_encryption"),
-	PRIMARY("max_logical_replication_workers"), PRIMARY("max_sync_workers_per_subscription"),
-	PRIMARY("default_tablespace"), PRIMARY("default_table_access_method"),
-
 	{"TimeZone", VOTERS, NULL,
-	"SELECT pg_catalog.regexp_replace(reset_val, '^(Etc/)?(UTC|GMT)$', 'UTC') FROM s WHERE name = 'TimeZone'"},
-	RESULTS("DateStyle"), RESULTS("IntervalStyle"), RESULTS("timezone_abbreviations"),
-	RESULTS("lc_monetary"), RESULTS("lc_numeric"), RESULTS("lc_time"),
-	RESULTS("default_text_search_config"), RESULTS("search_path"), RESULTS("extra_float_digits"),
-	RESULTS("bytea_output"), RESULTS("xmlbinary"), RESULTS("xmloption"), RESULTS("array_nulls"),
-	RESULTS("backslash_quote"), RESULTS("standard_conforming_strings"),
-	RESULTS("transform_null_equals"), RESULTS("quote_all_identifiers"), RESULTS("row_security"),
-	RESULTS("gin_fuzzy_search_limit"), RESULTS("default_transaction_isolation"),
-	RESULTS("session_replication_role"), RESULTS("track_commit_timestamp")
+	"SELECT pg_catalog.regexp_replace(reset_val, '^(Etc/)?(UTC|GMT)$', 'UTC') FROM s WHERE name = 'TimeZone'"}
 };
 
 /* The map "pg_quorum" is skipped: it names the operating system user of each server. */
@@ -88,7 +62,34 @@ append_name(const char *list, const char *name)
 	return list != NULL ? psprintf("%s, %s", list, name) : name;
 }
 
-/* Return a query for one row, whose first columns correspond to comparisons[]. */
+/* Return the comparison of a setting that has one of the classes of "pg_quorum check". */
+static Comparison
+comparison_of_setting(const char *name)
+{
+	if (pgq_setting_is(name, CHECK_LIMIT))
+		return (Comparison) {name, UNDELAYED,
+			SAME_VALUE "; a standby with a lower value than the leader must be restarted", NULL};
+	return (Comparison) {name, .scope = pgq_setting_is(name, CHECK_VOTERS) ? VOTERS : ALL_MEMBERS};
+}
+
+/* Return all comparisons, followed by one without a name. */
+static const Comparison *
+list_comparisons(void)
+{
+	const char *const *names = pgq_setting_names(CHECK_MEMBERS | CHECK_VOTERS | CHECK_LIMIT);
+	Comparison *all;
+	size_t		count = 0;
+
+	while (names[count] != NULL)
+		count++;
+	all = pg_malloc0(sizeof(special_comparisons) + (count + 1) * sizeof(Comparison));
+	memcpy(all, special_comparisons, sizeof(special_comparisons));
+	for (size_t i = 0; i < count; i++)
+		all[lengthof(special_comparisons) + i] = comparison_of_setting(names[i]);
+	return all;
+}
+
+/* Return a query for one row, whose first columns correspond to list_comparisons(). */
 char *
 compare_config_sql(void)
 {
@@ -97,9 +98,9 @@ compare_config_sql(void)
 	/* Our session has changed some settings. */
 	appendPQExpBufferStr(sql, "WITH s AS MATERIALIZED (SELECT *, CASE source WHEN 'session' THEN reset_val"
 						 " ELSE pg_catalog.current_setting(name) END AS value FROM pg_catalog.pg_settings) SELECT ");
-	for (size_t i = 0; i < lengthof(comparisons); i++)
-		appendPQExpBuffer(sql, "(%s), ", comparisons[i].sql != NULL ? comparisons[i].sql :
-						  psprintf("SELECT value FROM s WHERE name = '%s'", comparisons[i].name));
+	for (const Comparison *what = list_comparisons(); what->name != NULL; what++)
+		appendPQExpBuffer(sql, "(%s), ", what->sql != NULL ? what->sql :
+						  psprintf("SELECT value FROM s WHERE name = '%s'", what->name));
 	appendPQExpBufferStr(sql, "pg_catalog.current_setting('quorum.http_address', true) AS http,"
 						 " (SELECT value !~ 'snakeoil|" PGQ_KEY_DIR_SERVER_PEM "' AND pg_catalog.current_setting('ssl')::bool"
 						 " FROM s WHERE name = 'ssl_cert_file') AS own_certificate,"
@@ -111,9 +112,9 @@ compare_config_sql(void)
 
 /* Warn if the members have different values in a column. */
 static void
-compare_column(const Survey *survey, PGresult *const *rows, int column, CheckCounts *report)
+compare_column(const Survey *survey, PGresult *const *rows, int column, const Comparison *what,
+			   CheckCounts *report)
 {
-	const Comparison *what = &comparisons[column];
 	const char *quote = what->advice == NULL ? "\"" : "";
 	const Member *first = NULL;
 	const char *first_value = NULL;
@@ -260,11 +261,12 @@ check_ident_files(const Survey *survey, PGconn *const *conns, PGresult *const *r
 void
 compare_member_config(const Survey *survey, PGconn *const *conns, CheckCounts *report)
 {
+	const Comparison *comparisons = list_comparisons();
 	PGresult   *rows[MEMBERS_MAX];
 
 	query_in_parallel(conns, survey->count, compare_config_sql(), survey->spec->timeout_ms, rows);
-	for (int i = 0; i < (int) lengthof(comparisons); i++)
-		compare_column(survey, rows, i, report);
+	for (int i = 0; comparisons[i].name != NULL; i++)
+		compare_column(survey, rows, i, &comparisons[i], report);
 	check_http_ports(survey, rows, report);
 	check_certificates(survey, rows, report);
 	check_ident_files(survey, conns, rows, report);

@@ -82,7 +82,7 @@ extern bool clone_create_standby_from_base_backup(Clone *clone, const Token *tok
 extern bool clone_write_config_and_credentials(const Clone *clone, const Token *token);
 extern void clone_remove_join_marker(const Clone *clone);
 
-extern const char leader_settings_sql[];
+extern char *leader_settings_sql(void);
 extern bool clone_read_leader_settings(Clone *clone, PGconn *leader);
 extern bool clone_find_unused_files(Clone *clone, PGconn *source);
 extern void clone_set_aside_file(const char *path);

@@ -21,22 +21,12 @@
 #include "bin/host/member_keys.h"
 #include "bin/host/setup.h"
 #include "shared/local_address.h"
+#include "shared/setting_classes.h"
 
 #define SQLSTATE_UNDEFINED_FUNCTION "42883"
 #define SQLSTATE_UNDEFINED_TABLE "42P01"
 #define SQLSTATE_INSUFFICIENT_PRIVILEGE "42501"
 #define INCLUDE_DEPTH_MAX	10	/* as in PostgreSQL */
-
-/*
- * The settings that are specific to a host, as fnmatch() patterns.  The join replaces the first
- * kind.  The second kind is never taken from another host, and the third only if it is usable here.
- */
-#define IDENTITY_SETTINGS "port|primary_*|recovery_target*|promote_trigger_file|data_directory|" \
-	"synchronous_standby_names|quorum.node_name|quorum.address|quorum.secret_file|quorum.replay_delay"
-#define HOST_SETTINGS "listen_addresses|cluster_name|bonjour_name|config_file|hba_file|ident_file|" \
-	"external_pid_file|recovery_min_apply_delay|restore_command|hot_standby|quorum.priority|" \
-	"quorum.http_address|quorum.serve_reads"
-#define PATH_SETTINGS "unix_socket_directories|log_directory|ssl_cert_file|ssl_key_file"
 
 /* A command line in postmaster.opts that does not rely on PGDATA. */
 #define LOCATING_OPTIONS "*\"-D*|*config?file=*"
@@ -123,13 +113,13 @@ is_inheritable(const Clone *clone, const char *name, const char *value)
 	/* A certificate is useless without its key.  In the data directory, both are the leader's. */
 	if (matches("ssl_cert_file|ssl_key_file", name) && is_absolute_path(value))
 		value = psprintf("\"%s\", \"%s\", \"%s\"", value, clone->leader_cert_file, clone->leader_key_file);
-	for (const char *path; matches(PATH_SETTINGS, name) && (path = next_name(&value)) != NULL;)
+	for (const char *path; pgq_setting_is(name, JOIN_PATH) && (path = next_name(&value)) != NULL;)
 		if (is_missing(clone, path) ||
 			(matches("ssl_*", name) && path_is_prefix_of_path(clone->leader_directory, path)))
 			return false;
 	if (matches("unix_socket_group", name) && value[0] != '\0')
 		return getgrnam(value) != NULL;
-	return !matches(IDENTITY_SETTINGS "|" HOST_SETTINGS, name) &&
+	return !pgq_setting_is(name, JOIN_IDENTITY | JOIN_HOST) &&
 		(!clone_is_existing_standby(clone) || matches("quorum.*", name) ||
 		 (matches("ssl", name) && is_same_value(settings_get(&leader.altered, name), "on")));
 }
@@ -659,8 +649,8 @@ clean_auto_file(const Clone *clone)
 		bool		is_rebuilt = !clone->restored && leader.is_complete &&
 			settings_get(&leader.cluster_wide, name) == NULL;
 
-		if (matches(IDENTITY_SETTINGS, name) ||
-			(!is_own && (is_rebuilt || matches(HOST_SETTINGS, name))))
+		if (pgq_setting_is(name, JOIN_IDENTITY) ||
+			(!is_own && (is_rebuilt || pgq_setting_is(name, JOIN_HOST))))
 			dropped[count++] = name;
 	}
 	conf_update_file(psprintf("%s/postgresql.auto.conf", clone->server.directory), dropped, &(Settings) {0});
@@ -751,7 +741,8 @@ leader_config_print_differences(const Clone *clone)
 		const char *name = i < here->count ? here->names[i] :
 			leader.effective.names[i - here->count];
 
-		if (!matches(IDENTITY_SETTINGS, name) && settings_get(&leader.cluster_wide, name) == NULL &&
+		if (!pgq_setting_is(name, JOIN_IDENTITY) &&
+			settings_get(&leader.cluster_wide, name) == NULL &&
 			!(matches("listen_addresses", name) &&
 			  is_same_value(settings_get(here, name), clone->listen_addresses)) &&
 			!is_equivalent(settings_get(here, name), settings_get(&clone->leader_settings, name)) &&

@@ -11,6 +11,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "shared/setting_classes.h"
+
 #define DIRECTORY_TEMPLATE	"/pg_quorum-XXXXXX"
 #define SOCKET_SUFFIX		".socket"
 #define TMPDIR_LENGTH_MAX \
@@ -34,27 +36,21 @@ static const char help[] =
 static bool
 option_add_sandbox_setting(const Option *option, char *value)
 {
-	static const char *const reserved[] = {"port", "listen_addresses", "unix_socket_directories",
-		"data_directory", "config_file", "hba_file", "ident_file", "external_pid_file",
-	"primary_conninfo", "quorum.node_name", "quorum.address", "quorum.listen_all"};
-	static const char *const ignored[] = {"recovery_min_apply_delay", "restore_command",
-		"recovery_target_timeline", "primary_slot_name", "wal_receiver_create_temp_slot",
-		"archive_cleanup_command", "recovery_end_command",
-	"promote_trigger_file", "idle_replication_slot_timeout"};
 	Settings   *settings = option->target;
+	const char *name;
 	const char *libraries;
 
 	settings_add_from_assignment(settings, value);
-	for (size_t i = 0; i < lengthof(reserved); i++)
-		if (settings_get(settings, reserved[i]) != NULL)
-			return refuse("setting \"%s\" cannot be changed in a sandbox",
-						  "To choose names, addresses and files, use \"pg_quorum init\" and \"pg_quorum join\".",
-						  reserved[i]);
-	for (size_t i = 0; i < lengthof(ignored); i++)
-		if (settings_get(settings, ignored[i]) != NULL)
-			return refuse("setting \"%s\" has no effect on the members of a cluster",
-						  i == 0 ? "To get stale reads, call pg_wal_replay_pause() on a standby." :
-						  "Omit that setting.", ignored[i]);
+	name = settings->names[settings->count - 1];
+	if (pgq_setting_is(name, SANDBOX_RESERVED))
+		return refuse("setting \"%s\" cannot be changed in a sandbox",
+					  "To choose names, addresses and files, use \"pg_quorum init\" and \"pg_quorum join\".",
+					  name);
+	if (pgq_setting_is(name, SETTINGS_IGNORED))
+		return refuse("setting \"%s\" has no effect on the members of a cluster",
+					  pg_strcasecmp(name, "recovery_min_apply_delay") == 0 ?
+					  "To get stale reads, call pg_wal_replay_pause() on a standby." :
+					  "Omit that setting.", name);
 	libraries = settings_get(settings, "shared_preload_libraries");
 	if (libraries != NULL && !library_list_has_pg_quorum(libraries))
 		settings_add(settings, "shared_preload_libraries",

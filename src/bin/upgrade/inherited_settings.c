@@ -10,6 +10,7 @@
 #include "upgrade.h"
 
 #include "shared/key_directory.h"
+#include "shared/setting_classes.h"
 
 /*
  * Query for the name, in lower case, and the value of each setting in the configuration files or on
@@ -30,24 +31,12 @@ const char configured_settings_sql[] =
 "  WHERE m[1] IS NOT NULL OR m IS NOT NULL AND previous = '-c'"
 ") AS s (name, value, rank, seqno) ORDER BY 1, rank DESC, seqno DESC";
 
-/* SQL condition: the upgrade or the new cluster sets its own value. */
-#define IS_REPLACED \
-"name ~ '^(primary_|recovery_target)' OR name = ANY ('{port,data_directory,config_file,hba_file," \
-"ident_file,external_pid_file,ssl_cert_file,ssl_key_file,ssl_ca_file,ssl_crl_file," \
-"ssl_dh_params_file,krb_server_keyfile,synchronous_standby_names,promote_trigger_file," \
-"quorum.node_name,quorum.address,quorum.secret_file}')" \
+/* SQL condition: the value belongs to the old server, although other values are carried over. */
+#define HAS_REPLACED_VALUE \
 /* with the cluster's certificate, ssl is on by default */ \
-" OR name = 'ssl' AND current_setting('ssl_cert_file') = '" PGQ_KEY_DIR_SERVER_PEM "'" \
+"name = 'ssl' AND current_setting('ssl_cert_file') = '" PGQ_KEY_DIR_SERVER_PEM "'" \
 /* Debian's default is "<version>/<name>" */ \
 " OR name = 'cluster_name' AND value ~ '^[0-9]+/'"
-
-/*
- * SQL condition: the new server does not get the setting, and the user is told so.  Two clusters
- * must not share an archive, and the upgrade itself switches default_transaction_read_only.
- */
-#define IS_OMITTED \
-"name ~ '^(archive_|(quorum[.])?restore_)' OR name = ANY ('{recovery_end_command," \
-"recovery_min_apply_delay,synchronized_standby_slots,default_transaction_read_only}')"
 
 /*
  * Query for the errors at which the server stops reading its files, so that pg_file_settings is
@@ -68,8 +57,10 @@ static const char member_settings_sql[] =
 char *
 inherited_settings_query(void)
 {
-	return psprintf("SELECT name, value FROM (%s) AS c WHERE NOT (%s OR %s) ORDER BY rank, seqno",
-					configured_settings_sql, IS_REPLACED, IS_OMITTED);
+	return psprintf("SELECT name, value FROM (%s) AS c WHERE name <> ALL (%s)"
+					" AND NOT (" HAS_REPLACED_VALUE ") ORDER BY rank, seqno",
+					configured_settings_sql,
+					sql_setting_names(UPGRADE_REPLACED | UPGRADE_OMITTED | UPGRADE_FILE));
 }
 
 /*
@@ -95,8 +86,8 @@ inherited_settings_report_exceptions(UpgradeEnv *env)
 {
 	char	   *omitted = query_value(env->leader,
 									  psprintf("SELECT string_agg(name, ', ' ORDER BY name) FROM (%s) AS c"
-											   " WHERE NOT (%s) AND (%s)", configured_settings_sql,
-											   IS_REPLACED, IS_OMITTED),
+											   " WHERE name = ANY (%s)", configured_settings_sql,
+											   sql_setting_names(UPGRADE_OMITTED)),
 									  0, NULL, env->timeout_ms);
 	char	   *of_members =
 		query_value(env->leader, member_settings_sql, 0, NULL, env->timeout_ms);

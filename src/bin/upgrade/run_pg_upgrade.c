@@ -14,6 +14,7 @@
 #include <unistd.h>
 #include "bin/host/member_keys.h"
 #include "net/messages_matched_by_cli.h"
+#include "shared/setting_classes.h"
 
 #define EARLIER_RUN_TIMEOUT_MS	120000
 
@@ -161,12 +162,9 @@ add_replication_settings(const UpgradeState *upgrade, Settings *settings)
 static void
 copy_certificate_settings(const UpgradeState *upgrade, const char *directory, Settings *settings)
 {
-	static const char *const names[] = {"ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file",
-	"ssl_dh_params_file", "krb_server_keyfile"};
-
-	for (size_t i = 0; i < lengthof(names); i++)
+	for (const char *const *name = pgq_setting_names(UPGRADE_FILE); *name != NULL; name++)
 	{
-		const char *value = server_setting(&upgrade->env.old_server, names[i]);
+		const char *value = server_setting(&upgrade->env.old_server, *name);
 		char	   *text;
 
 		if (value == NULL || value[0] == '\0' || strcmp(value, PGQ_KEY_DIR_SERVER_PEM) == 0)
@@ -179,7 +177,7 @@ copy_certificate_settings(const UpgradeState *upgrade, const char *directory, Se
 			file_write_secret(path_join(directory, value), text);
 		}
 		if (value[0] == '/' || text != NULL)
-			settings_add(settings, names[i], value);
+			settings_add(settings, *name, value);
 	}
 }
 

@@ -4,6 +4,8 @@
  */
 #include "upgrade.h"
 
+#include "shared/setting_classes.h"
+
 /*
  * Format string of a query for all settings of a server, as a JSON array.  %s is
  * configured_settings_sql.
@@ -29,11 +31,10 @@ static const char settings_snapshot_template[] =
 " WHERE p.context IS DISTINCT FROM 'internal') AS s";
 
 /*
- * Query for the differences between the snapshots of the old ($1) and the new server ($2).  It
- * deliberately does not use the conditions that choose the inherited settings.  It skips only what
- * must differ between two clusters, and what the upgrade raises for subscriptions.
+ * Format string of a query for the differences between the snapshots of the old ($1) and the new
+ * server ($2).  %s is the array of the settings that are expected to differ.
  */
-static const char differing_settings_sql[] =
+static const char differing_settings_template[] =
 "SELECT name, coalesce(old, 'not set') AS old, coalesce(new, 'not set') AS new, is_default FROM"
 " json_to_recordset($1) AS o (name text, configured text, built_in text, running text) FULL JOIN"
 " json_to_recordset($2) AS n (name text, configured text, built_in text, running text) USING (name),"
@@ -44,12 +45,8 @@ static const char differing_settings_sql[] =
 " WHERE old IS DISTINCT FROM new"
 " AND (o.built_in = n.built_in) IS NOT TRUE"
 /* a setting that only the new version has */
-" AND (o.name IS NOT NULL OR name LIKE '%.%')"
-" AND name <> ALL ('{port,data_directory,config_file,hba_file,ident_file,external_pid_file,"
-"primary_conninfo,primary_slot_name,promote_trigger_file,synchronous_standby_names,"
-"synchronized_standby_slots,quorum.node_name,quorum.address,quorum.position,transaction_isolation,"
-"transaction_read_only,transaction_deferrable,default_transaction_read_only,output_plugin_libraries,"
-"max_logical_replication_workers,max_worker_processes,max_replication_slots,max_active_replication_origins}')"
+" AND (o.name IS NOT NULL OR strpos(name, '.') > 0)"
+" AND name <> ALL (%s)"
 " ORDER BY is_default, name";
 
 /*
@@ -70,8 +67,10 @@ void
 report_differing_settings(const char *old_snapshot, int old_version, PGconn *new, int new_version)
 {
 	const char *values[] = {old_snapshot, new != NULL ? settings_snapshot_take(new) : NULL};
+	const char *sql = psprintf(differing_settings_template,
+							   sql_setting_names(UPGRADE_REPLACED | UPGRADE_UNCOMPARED));
 	PGresult   *rows = values[0] == NULL || values[1] == NULL ? NULL :
-		query_checked(new, differing_settings_sql, lengthof(values), values, STATEMENT_TIMEOUT_MS);
+		query_checked(new, sql, lengthof(values), values, STATEMENT_TIMEOUT_MS);
 
 	if (rows == NULL)
 	{

@@ -25,77 +25,31 @@
 #include "base/config_file.h"
 #include "maintenance/blocking_tasks_and_probes.h"
 #include "settings.h"
+#include "shared/setting_classes.h"
 #include "sql/sql.h"
 
 /* ---- parameters and values that cannot be set cluster-wide ---- */
 
-/* Reasons why a parameter cannot be set cluster-wide. */
-typedef enum Restriction
-{
-	RESTRICTION_MANAGED,		/* pg_quorum manages the parameter itself */
-	RESTRICTION_PER_HOST,		/* each host needs its own value */
-	RESTRICTION_PER_SESSION,	/* the value makes sense for one session only */
-	RESTRICTION_SECRET			/* the value may contain a password */
-} Restriction;
-
-static const struct
-{
-	const char *name;
-	Restriction restriction;
-}			restricted_settings[] = {
-	{"synchronous_standby_names", RESTRICTION_MANAGED},
-	{"primary_conninfo", RESTRICTION_MANAGED},
-	{"primary_slot_name", RESTRICTION_MANAGED},
-	{"promote_trigger_file", RESTRICTION_MANAGED},
-	{"archive_cleanup_command", RESTRICTION_MANAGED},
-	{"idle_replication_slot_timeout", RESTRICTION_MANAGED},
-	{"recovery_end_command", RESTRICTION_MANAGED},
-	{"recovery_min_apply_delay", RESTRICTION_MANAGED},
-	{"restore_command", RESTRICTION_MANAGED},
-	{"wal_receiver_create_temp_slot", RESTRICTION_MANAGED},
-	{"recovery_target", RESTRICTION_MANAGED},
-	{"recovery_target_action", RESTRICTION_MANAGED},
-	{"recovery_target_inclusive", RESTRICTION_MANAGED},
-	{"recovery_target_lsn", RESTRICTION_MANAGED},
-	{"recovery_target_name", RESTRICTION_MANAGED},
-	{"recovery_target_time", RESTRICTION_MANAGED},
-	{"recovery_target_timeline", RESTRICTION_MANAGED},
-	{"recovery_target_xid", RESTRICTION_MANAGED},
-	{"config_file", RESTRICTION_PER_HOST},
-	{"data_directory", RESTRICTION_PER_HOST},
-	{"external_pid_file", RESTRICTION_PER_HOST},
-	{"hba_file", RESTRICTION_PER_HOST},
-	{"ident_file", RESTRICTION_PER_HOST},
-	{"listen_addresses", RESTRICTION_PER_HOST},
-	{"port", RESTRICTION_PER_HOST},
-	{"unix_socket_directories", RESTRICTION_PER_HOST},
-	{"quorum.address", RESTRICTION_PER_HOST},
-	{"quorum.conninfo", RESTRICTION_PER_HOST},
-	{"quorum.node_name", RESTRICTION_PER_HOST},
-	{"quorum.priority", RESTRICTION_PER_HOST},
-	{"quorum.replay_delay", RESTRICTION_PER_HOST},
-	{"quorum.secret_file", RESTRICTION_PER_HOST},
-	{"quorum.serve_reads", RESTRICTION_PER_HOST},
-	{"quorum.owner_proof", RESTRICTION_PER_SESSION},
-	{"quorum.position", RESTRICTION_PER_SESSION},
-	{"quorum.read_after", RESTRICTION_PER_SESSION},
-	{"quorum.stream_proof", RESTRICTION_PER_SESSION},
-	{"quorum.write_in_standby", RESTRICTION_PER_SESSION},
-	{"ssl_passphrase_command", RESTRICTION_SECRET},
-};
-
+/* Raise the error for a parameter or value that cannot be set cluster-wide. */
 static void
-reject_restricted_setting(const char *name, Restriction restriction)
+reject_setting(const char *name, const char *detail, const char *hint)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 			 errmsg("\"%s\" cannot be a cluster-wide setting", name),
-			 restriction == RESTRICTION_MANAGED ? errdetail("pg_quorum manages this parameter on each member.") :
-			 restriction == RESTRICTION_PER_HOST ? errdetail("Each host has its own value of this parameter.") :
-			 restriction == RESTRICTION_PER_SESSION ? errdetail("This parameter applies to a single session.") :
-			 errdetail("The value may contain a password, which would be stored in every backup and standby."),
-			 restriction == RESTRICTION_MANAGED || restriction == RESTRICTION_PER_SESSION ? 0 :
-			 errhint("Set the parameter on each member with ALTER SYSTEM.")));
+			 errdetail("%s", detail),
+			 hint != NULL ? errhint("%s", hint) : 0));
+}
+
+/* Return a hint that names the setting to use in place of one that a member ignores, or NULL. */
+static const char *
+hint_at_replacement(const char *name)
+{
+	if (pg_strcasecmp(name, "restore_command") == 0)
+		return "Use quorum.restore_command instead.";
+	if (pg_strcasecmp(name, "recovery_min_apply_delay") == 0)
+		return "To delay a learner, set quorum.replay_delay on it with ALTER SYSTEM.";
+	return NULL;
 }
 
 /*
@@ -199,6 +153,7 @@ is_wildcard_address(const char *value)
 static void
 require_setting_allowed(const PgqBroadcastItem *setting)
 {
+	static const char local_hint[] = "Set the parameter on each member with ALTER SYSTEM.";
 	const struct config_generic *guc = pgq_find_setting(setting->name);
 
 	if (setting->value == NULL)
@@ -216,13 +171,17 @@ require_setting_allowed(const PgqBroadcastItem *setting)
 				 errmsg("the cluster-wide value of \"%s\" cannot contain a host name or address", setting->name),
 				 errhint("Use the form *:PORT, which is valid on every host. To listen on a "
 						 "specific address, set the parameter on each member with ALTER SYSTEM.")));
-	for (int i = 0; i < (int) lengthof(restricted_settings); i++)
-	{
-		if (pg_strcasecmp(setting->name, restricted_settings[i].name) == 0)
-			reject_restricted_setting(setting->name, restricted_settings[i].restriction);
-	}
-	if (has_password(setting->value))
-		reject_restricted_setting(setting->name, RESTRICTION_SECRET);
+	if (pgq_setting_is(setting->name, SETTINGS_IGNORED | SETTINGS_MANAGED))
+		reject_setting(setting->name, "pg_quorum manages this parameter on each member.",
+					   hint_at_replacement(setting->name));
+	if (pgq_setting_is(setting->name, SETTINGS_PER_HOST))
+		reject_setting(setting->name, "Each host has its own value of this parameter.", local_hint);
+	if (pgq_setting_is(setting->name, SETTINGS_PER_SESSION))
+		reject_setting(setting->name, "This parameter applies to a single session.", NULL);
+	if (pgq_setting_is(setting->name, SETTINGS_SECRET) || has_password(setting->value))
+		reject_setting(setting->name,
+					   "The value may contain a password, which would be stored in every backup and standby.",
+					   local_hint);
 	if (guc != NULL && (guc->context == PGC_INTERNAL ||
 						(guc->flags & (GUC_DISALLOW_IN_FILE | GUC_DISALLOW_IN_AUTO_FILE)) != 0))
 		ereport(ERROR,
