@@ -66,6 +66,10 @@ change(
 	q{settings_set('work_mem', '8MB')},
 	q{settings_set('temp_buffers', '9MB')},
 	"hba_add('@{[ rule_for('removed') ]}')");
+
+# Release 2.0 stored this setting, which a member ignores.
+ask(1, q{BEGIN; SELECT quorum.settings_set('x.old', 'on');
+	UPDATE quorum.setting_values SET name = 'wal_receiver_create_temp_slot' WHERE name = 'x.old'; COMMIT});
 system_or_bail('pg_basebackup', '-D', $backup, '-h', $sockets, '-p', $port{1}[0], qw(-X none -c fast -N));
 
 # ---- nearly empty segments ----
@@ -83,8 +87,10 @@ like(
 	join(' ', command_output('restore', place(2), @restore, '--set=synchronous_standby_names=old')),
 	qr/^1 .*no commit would return/,
 	'restore refuses to wait for a standby');
-my ($rc, $out) = command_output('restore', place(2), @restore);
+my ($rc, $out) = command_output('restore', place(2), @restore, '--set=wal_receiver_create_temp_slot=off');
 is($rc, 0, 'a backup that is followed by nearly empty segments is restored') or diag($out);
+is(ask(2, q{SELECT string_agg(name, ' ' ORDER BY name) FROM quorum.settings}),
+	'temp_buffers work_mem', '... and --set removes a setting that cannot be cluster-wide');
 ok(!-e $ran, 'restore runs no recovery command of the backup');
 ok(!-e directory(2) . '/barman_wal', '... and removes the WAL that Barman has provided');
 kill_node(2);

@@ -12,6 +12,7 @@
 #include "restore.h"
 
 #include "bin/cluster/local_login.h"
+#include "shared/setting_classes.h"
 
 /* ---- before recovery ---- */
 
@@ -180,13 +181,13 @@ restore_disable_or_confirm_subscriptions(const Restore *restore)
 
 /*
  * If "name" is stored as a cluster-wide setting, change it to "value", or remove it if "value" is
- * NULL.  Per-member values from the original cluster are removed.  Logs an error and returns false
- * on failure.
+ * NULL or the server would refuse to store the setting again.  Per-member values from the original
+ * cluster are removed.  Logs an error and returns false on failure.
  */
 static bool
 override_cluster_setting(PGconn *conn, const char *name, const char *value)
 {
-	const char *values[] = {name, value};
+	const char *values[] = {name, pgq_setting_is(name, SETTINGS_IGNORED) ? NULL : value};
 
 	return query_command(conn, "SELECT quorum.settings_set(name, NULL, member) FROM quorum.setting_values"
 						 " WHERE pg_catalog.lower(name) = pg_catalog.lower($1) AND member <> ''",
