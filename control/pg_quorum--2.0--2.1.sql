@@ -4,8 +4,7 @@
  * Grants, and user-defined views on our objects, must survive the update:
  * - Change a function with CREATE OR REPLACE FUNCTION, which keeps its owner and grants.
  * - A new function needs a COMMENT, REVOKE ALL ... FROM PUBLIC, and its GRANT to pg_monitor, if any.
- * - Append a new column to a view with CREATE OR REPLACE VIEW, and compute it in a new function.
- *   Grant that function to PUBLIC, so that all readers of the view can execute it.
+ * - Append a new column to a view with CREATE OR REPLACE VIEW.
  * - Never grant to a user's role.  List each grant in the last statement too.
  * - Use neither DROP nor REVOKE ON ALL.
  *
@@ -16,6 +15,67 @@
  */
 
 \echo Use "ALTER EXTENSION pg_quorum UPDATE TO '2.1'" to load this file. \quit
+
+-- ---- quorum.status and quorum.members -----------------------------------------------------------
+
+CREATE OR REPLACE FUNCTION quorum.get_status(
+	OUT node_name text, OUT node_id int4, OUT membership text, OUT role text, OUT phase text,
+	OUT term int8, OUT leader text, OUT leader_id int4, OUT timeline int8,
+	OUT lease_left interval, OUT gate text, OUT sync_need int4, OUT sync_members text[],
+	OUT electable bool, OUT reason text, OUT voters int4, OUT quorum int4, OUT member_set text,
+	OUT set_committed bool, OUT needs_rewind bool, OUT worker_pid int4,
+	OUT paused_until timestamptz)
+RETURNS SETOF record
+LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
+AS 'MODULE_PATHNAME', 'pgq_get_status_columns';
+COMMENT ON FUNCTION quorum.get_status() IS
+	'Internal: returns the first columns of the view quorum.status, whose readers need the privilege to execute it';
+
+CREATE FUNCTION quorum.get_status_columns() RETURNS SETOF record
+LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
+AS 'MODULE_PATHNAME', 'pgq_get_status_columns';
+COMMENT ON FUNCTION quorum.get_status_columns() IS
+	'Internal: returns those columns of the view quorum.status that the column definition list names';
+GRANT EXECUTE ON FUNCTION quorum.get_status_columns() TO PUBLIC;
+
+CREATE OR REPLACE VIEW quorum.status AS SELECT * FROM quorum.get_status_columns() AS s (
+	node_name text, node_id int4, membership text, role text, phase text, term int8, leader text, leader_id int4,
+	timeline int8, lease_left interval, gate text, sync_need int4, sync_members text[], electable bool, reason text,
+	voters int4, quorum int4, member_set text, set_committed bool, needs_rewind bool, worker_pid int4,
+	paused_until timestamptz, lease_length interval, lease_reason text, survives text, fatal_zone text,
+	next_leader text, next_lacks text, next_fails bool, reason_kind int4);
+
+CREATE OR REPLACE FUNCTION quorum.get_members(
+	OUT node_id int4, OUT name text, OUT kind text, OUT host text, OUT quorum_port int4,
+	OUT pg_port int4, OUT role text, OUT is_self bool, OUT reachable bool,
+	OUT last_heard interval, OUT priority int4, OUT timeline int8, OUT flush_lsn pg_lsn,
+	OUT replay_lsn pg_lsn, OUT lag_bytes int8, OUT lag_interval interval, OUT in_sync_rule bool,
+	OUT left_out bool, OUT wal_status text, OUT safe_wal_size int8, OUT electable bool,
+	OUT reason text)
+RETURNS SETOF record
+LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 3
+AS 'MODULE_PATHNAME', 'pgq_get_member_columns';
+COMMENT ON FUNCTION quorum.get_members() IS
+	'Internal: returns the first columns of the view quorum.members, whose readers need the privilege to execute it';
+
+CREATE OR REPLACE FUNCTION quorum.get_learners(OUT node_id int4, OUT data_age interval, OUT becomes text) RETURNS SETOF record
+LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 5
+AS 'MODULE_PATHNAME', 'pgq_get_member_columns';
+
+CREATE FUNCTION quorum.get_member_columns() RETURNS SETOF record
+LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 3
+AS 'MODULE_PATHNAME', 'pgq_get_member_columns';
+COMMENT ON FUNCTION quorum.get_member_columns() IS
+	'Internal: returns those columns of the view quorum.members that the column definition list names';
+GRANT EXECUTE ON FUNCTION quorum.get_member_columns() TO PUBLIC;
+
+CREATE OR REPLACE VIEW quorum.members AS SELECT * FROM quorum.get_member_columns() AS m (
+	node_id int4, name text, kind text, host text, quorum_port int4, pg_port int4, role text, is_self bool,
+	reachable bool, last_heard interval, priority int4, timeline int8, flush_lsn pg_lsn, replay_lsn pg_lsn,
+	lag_bytes int8, lag_interval interval, in_sync_rule bool, left_out bool, wal_status text, safe_wal_size int8,
+	electable bool, reason text, zone text, preferred bool, site text, upstream text, data_age interval,
+	lag_cause text, catch_up_time interval, reason_kind int4);
+
 -- ---- application locks and quorum.config --------------------------------------------------------
 
 CREATE OR REPLACE VIEW quorum.leases WITH (security_barrier) AS
@@ -84,13 +144,23 @@ COMMENT ON FUNCTION quorum.report_damaged_page(text, bigint) IS
 REVOKE ALL ON FUNCTION quorum.report_damaged_page(text, bigint) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.report_damaged_page(text, bigint) TO pg_monitor;
 
--- ---- the major upgrade with a copy is removed ---------------------------------------------------
+-- ---- removed functions --------------------------------------------------------------------------
 
--- Keep these functions only if an object of a user depends on them.
+-- If an object of a user depends on a function, it only leaves the extension, so that dumps include it.
 DO $$
+DECLARE
+	signature text;
 BEGIN
-	DROP FUNCTION quorum.decline_turn(int8, interval), quorum.expect_clients();
-EXCEPTION WHEN dependent_objects_still_exist THEN NULL;
+	FOREACH signature IN ARRAY ARRAY['quorum.decline_turn(int8, interval)', 'quorum.expect_clients()',
+		'quorum.get_lease_length()', 'quorum.get_survival()', 'quorum.get_next_leader()', 'quorum.get_reason_kind(text)',
+		'quorum.get_places()', 'quorum.get_lag_causes()']
+	LOOP
+		BEGIN
+			EXECUTE 'DROP FUNCTION ' || signature;
+		EXCEPTION WHEN dependent_objects_still_exist THEN
+			EXECUTE 'ALTER EXTENSION pg_quorum DROP FUNCTION ' || signature;
+		END;
+	END LOOP;
 END
 $$;
 
@@ -117,8 +187,8 @@ BEGIN
 	FOR o IN
 		WITH grants (grantee, names) AS (VALUES
 			(0::oid, '{
-				quorum, clock, get_lag_causes, get_learners, get_lease_length, get_next_leader, get_places, get_reason_kind,
-				get_survival, get_tablespace_problem, is_leader, lag, lag_interval, leader, outcome, settings_trial, transaction}'::name[]),
+				quorum, clock, get_learners, get_member_columns, get_status_columns, get_tablespace_problem, is_leader, lag,
+				lag_interval, leader, outcome, settings_trial, transaction}'::name[]),
 			('pg_monitor'::regrole::oid, '{
 				quorum, accidents, check, empty_pages, first_written_page, get_accidents_range, get_configuration,
 				get_findings, get_hba_state, get_hidden_hba_rules, get_history, get_late, get_lease, get_members,

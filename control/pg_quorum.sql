@@ -357,45 +357,26 @@ CREATE FUNCTION quorum.get_status(
 	OUT paused_until timestamptz)
 RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
-AS 'MODULE_PATHNAME', 'pgq_get_status';
-COMMENT ON FUNCTION quorum.get_status() IS 'Internal: returns the rows of the view quorum.status';
+AS 'MODULE_PATHNAME', 'pgq_get_status_columns';
+COMMENT ON FUNCTION quorum.get_status() IS
+	'Internal: returns the first columns of the view quorum.status, whose readers need the privilege to execute it';
 REVOKE ALL ON FUNCTION quorum.get_status() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_status() TO pg_monitor;
 
--- PUBLIC may execute the functions that were added to a view after its release, so that a role with
--- individual grants can still read the view after an update.
-CREATE FUNCTION quorum.get_lease_length(OUT lease_length interval, OUT lease_reason text)
-RETURNS SETOF record
+-- The function itself requires the privilege to execute get_status().
+CREATE FUNCTION quorum.get_status_columns() RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
-AS 'MODULE_PATHNAME', 'pgq_get_lease_length';
-COMMENT ON FUNCTION quorum.get_lease_length() IS 'Internal: returns the lease columns of the view quorum.status';
-GRANT EXECUTE ON FUNCTION quorum.get_lease_length() TO PUBLIC;
+AS 'MODULE_PATHNAME', 'pgq_get_status_columns';
+COMMENT ON FUNCTION quorum.get_status_columns() IS
+	'Internal: returns those columns of the view quorum.status that the column definition list names';
+GRANT EXECUTE ON FUNCTION quorum.get_status_columns() TO PUBLIC;
 
-CREATE FUNCTION quorum.get_survival(OUT survives text, OUT fatal_zone text) RETURNS SETOF record
-LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
-AS 'MODULE_PATHNAME', 'pgq_get_survival';
-COMMENT ON FUNCTION quorum.get_survival() IS 'Internal: returns the zone columns of the view quorum.status';
-GRANT EXECUTE ON FUNCTION quorum.get_survival() TO PUBLIC;
-
-CREATE FUNCTION quorum.get_next_leader(OUT next_leader text, OUT next_lacks text, OUT next_fails bool) RETURNS SETOF record
-LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 1
-AS 'MODULE_PATHNAME', 'pgq_get_next_leader';
-COMMENT ON FUNCTION quorum.get_next_leader() IS
-	'Internal: returns the columns of the view quorum.status that describe the next leader';
-GRANT EXECUTE ON FUNCTION quorum.get_next_leader() TO PUBLIC;
-
-CREATE FUNCTION quorum.get_reason_kind(reason text) RETURNS int4
-LANGUAGE C STABLE STRICT PARALLEL RESTRICTED
-AS 'MODULE_PATHNAME', 'pgq_get_reason_kind';
-COMMENT ON FUNCTION quorum.get_reason_kind(text) IS
-	'Internal: returns the reason_kind column of the views quorum.status and quorum.members';
-GRANT EXECUTE ON FUNCTION quorum.get_reason_kind(text) TO PUBLIC;
-
-CREATE VIEW quorum.status AS
-SELECT s.*, l.lease_length, l.lease_reason, z.survives, z.fatal_zone, n.next_leader, n.next_lacks, n.next_fails,
-	quorum.get_reason_kind(s.reason) AS reason_kind
-FROM quorum.get_status() s CROSS JOIN quorum.get_lease_length() l CROSS JOIN quorum.get_survival() z
-	CROSS JOIN quorum.get_next_leader() n;
+CREATE VIEW quorum.status AS SELECT * FROM quorum.get_status_columns() AS s (
+	node_name text, node_id int4, membership text, role text, phase text, term int8, leader text, leader_id int4,
+	timeline int8, lease_left interval, gate text, sync_need int4, sync_members text[], electable bool, reason text,
+	voters int4, quorum int4, member_set text, set_committed bool, needs_rewind bool, worker_pid int4,
+	paused_until timestamptz, lease_length interval, lease_reason text, survives text, fatal_zone text,
+	next_leader text, next_lacks text, next_fails bool, reason_kind int4);
 COMMENT ON VIEW quorum.status IS 'One row only, showing the state of this member; mostly NULL outside a cluster';
 COMMENT ON COLUMN quorum.status.node_name IS 'Name of this member';
 COMMENT ON COLUMN quorum.status.node_id IS 'ID of this member, which is never reused, or NULL outside a cluster';
@@ -461,39 +442,33 @@ CREATE FUNCTION quorum.get_members(
 	OUT reason text)
 RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 3
-AS 'MODULE_PATHNAME', 'pgq_get_members';
-COMMENT ON FUNCTION quorum.get_members() IS 'Internal: returns the rows of the view quorum.members';
+AS 'MODULE_PATHNAME', 'pgq_get_member_columns';
+COMMENT ON FUNCTION quorum.get_members() IS
+	'Internal: returns the first columns of the view quorum.members, whose readers need the privilege to execute it';
 REVOKE ALL ON FUNCTION quorum.get_members() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_members() TO pg_monitor;
 
-CREATE FUNCTION quorum.get_places(OUT node_id int4, OUT zone text, OUT preferred bool, OUT site text,
-	OUT upstream text) RETURNS SETOF record
-LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 5
-AS 'MODULE_PATHNAME', 'pgq_get_places';
-COMMENT ON FUNCTION quorum.get_places() IS
-	'Internal: returns the zone, site, preferred and upstream columns of the view quorum.members';
-GRANT EXECUTE ON FUNCTION quorum.get_places() TO PUBLIC;
-
+-- This function and the next require the privilege to execute get_members().
 CREATE FUNCTION quorum.get_learners(OUT node_id int4, OUT data_age interval, OUT becomes text) RETURNS SETOF record
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 5
-AS 'MODULE_PATHNAME', 'pgq_get_learners';
+AS 'MODULE_PATHNAME', 'pgq_get_member_columns';
 COMMENT ON FUNCTION quorum.get_learners() IS
 	'Internal: returns the age of the data on delayed standbys, and the kind that a joining member will have';
 GRANT EXECUTE ON FUNCTION quorum.get_learners() TO PUBLIC;
 
-CREATE FUNCTION quorum.get_lag_causes(OUT node_id int4, OUT lag_cause text, OUT catch_up_time interval)
-RETURNS SETOF record
-LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 5
-AS 'MODULE_PATHNAME', 'pgq_get_lag_causes';
-COMMENT ON FUNCTION quorum.get_lag_causes() IS
-	'Internal: returns the lag_cause and catch_up_time columns of the view quorum.members';
-GRANT EXECUTE ON FUNCTION quorum.get_lag_causes() TO PUBLIC;
+CREATE FUNCTION quorum.get_member_columns() RETURNS SETOF record
+LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 3
+AS 'MODULE_PATHNAME', 'pgq_get_member_columns';
+COMMENT ON FUNCTION quorum.get_member_columns() IS
+	'Internal: returns those columns of the view quorum.members that the column definition list names';
+GRANT EXECUTE ON FUNCTION quorum.get_member_columns() TO PUBLIC;
 
-CREATE VIEW quorum.members AS
-SELECT m.*, p.zone, p.preferred, p.site, p.upstream, a.data_age, c.lag_cause, c.catch_up_time,
-	quorum.get_reason_kind(m.reason) AS reason_kind
-FROM quorum.get_members() m LEFT JOIN quorum.get_places() p USING (node_id) LEFT JOIN quorum.get_learners() a USING (node_id)
-	LEFT JOIN quorum.get_lag_causes() c USING (node_id);
+CREATE VIEW quorum.members AS SELECT * FROM quorum.get_member_columns() AS m (
+	node_id int4, name text, kind text, host text, quorum_port int4, pg_port int4, role text, is_self bool,
+	reachable bool, last_heard interval, priority int4, timeline int8, flush_lsn pg_lsn, replay_lsn pg_lsn,
+	lag_bytes int8, lag_interval interval, in_sync_rule bool, left_out bool, wal_status text, safe_wal_size int8,
+	electable bool, reason text, zone text, preferred bool, site text, upstream text, data_age interval,
+	lag_cause text, catch_up_time interval, reason_kind int4);
 COMMENT ON VIEW quorum.members IS
 	'One row per member of the cluster, as seen from this server; empty outside a cluster';
 COMMENT ON COLUMN quorum.members.node_id IS 'ID of the member, which is never reused';

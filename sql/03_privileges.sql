@@ -29,7 +29,21 @@ SELECT quorum.lag() IS NULL OR true AS ok;
 SELECT quorum.lag('n1');
 SELECT quorum.lag_interval() IS NULL OR true AS ok;
 SELECT quorum.lag_interval('n1');
+-- The functions behind the views tell no more than the views.
+SELECT * FROM quorum.get_status_columns() AS s (node_name text);
+SELECT * FROM quorum.get_member_columns() AS m (name text);
+SELECT * FROM quorum.get_learners();
 RESET ROLE;
+
+-- Individual grants suffice for a view, even without access to the schema.
+BEGIN;
+CREATE VIEW public.regress_phase AS SELECT phase FROM quorum.status;
+GRANT SELECT ON public.regress_phase TO regress_quorum_nobody;
+GRANT EXECUTE ON FUNCTION quorum.get_status() TO regress_quorum_nobody;
+REVOKE USAGE ON SCHEMA quorum FROM PUBLIC;
+SET LOCAL ROLE regress_quorum_nobody;
+TABLE public.regress_phase;
+ROLLBACK;
 
 SET ROLE regress_quorum_monitor;
 SELECT count(*) FROM quorum.status;

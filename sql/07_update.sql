@@ -42,72 +42,53 @@ CREATE TABLE public.made AS SELECT * FROM public.surface;
 SELECT DISTINCT split_part(what, ' ', 1) AS what FROM public.made ORDER BY 1;
 DROP EXTENSION pg_quorum;
 
-CREATE EXTENSION pg_quorum VERSION '1.0';
-ALTER EXTENSION pg_quorum UPDATE;
-SELECT extversion = default_version AS is_newest
-FROM pg_extension JOIN pg_available_extensions ON name = extname WHERE extname = 'pg_quorum';
-(TABLE public.made EXCEPT ALL TABLE public.surface) ORDER BY 1, 2, 3;
-(TABLE public.surface EXCEPT ALL TABLE public.made) ORDER BY 1, 2, 3;
-DROP EXTENSION pg_quorum;
+-- Columns of the views that do not vary on a live server.
+CREATE FUNCTION pg_temp.shown() RETURNS jsonb LANGUAGE plpgsql AS $$
+BEGIN
+	RETURN (SELECT coalesce(jsonb_object_agg(name, value), '{}') FROM (
+		SELECT key, value FROM quorum.status s, jsonb_each(to_jsonb(s))
+		WHERE key IN ('node_name', 'membership', 'phase', 'survives')
+		UNION ALL SELECT key, to_jsonb(value = 'null') FROM quorum.status s, jsonb_each(to_jsonb(s)) WHERE key = 'lease_length'
+		UNION ALL SELECT m.name || '.' || key, value FROM quorum.members m, jsonb_each(to_jsonb(m))
+		WHERE key IN ('node_id', 'host', 'is_self', 'preferred')) columns (name, value));
+END $$;
 
-CREATE EXTENSION pg_quorum VERSION '1.1';
-ALTER EXTENSION pg_quorum UPDATE;
-SELECT count(*) AS different
-FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
-DROP EXTENSION pg_quorum;
+-- This library also serves the objects of each release before the update.
+CREATE TEMP TABLE updates (version text, served bool, is_newest bool, difference text);
+DO $$
+DECLARE
+	released text;
+	shown jsonb;
+BEGIN
+	FOREACH released IN ARRAY ARRAY(SELECT v.version FROM pg_available_extension_versions v JOIN pg_available_extensions USING (name)
+		WHERE name = 'pg_quorum' AND v.version <> default_version)
+	LOOP
+		EXECUTE format('CREATE EXTENSION pg_quorum VERSION %L', released);
+		COMMIT;
+		shown := pg_temp.shown();
+		ALTER EXTENSION pg_quorum UPDATE;
+		INSERT INTO updates
+		SELECT released, shown ? 'phase' AND shown <@ pg_temp.shown(), installed_version = default_version, (
+			SELECT string_agg(d::text, E'\n') FROM (
+				(SELECT 'missing', * FROM (TABLE public.made EXCEPT ALL TABLE public.surface) m) UNION ALL
+				(SELECT 'extra', * FROM (TABLE public.surface EXCEPT ALL TABLE public.made) e)) d)
+		FROM pg_available_extensions WHERE name = 'pg_quorum';
+		DROP EXTENSION pg_quorum;
+		COMMIT;
+	END LOOP;
+END $$;
+SELECT min(version) AS oldest, count(*) > 10 AS many FROM updates;
+SELECT * FROM updates WHERE NOT served OR NOT is_newest OR difference IS NOT NULL ORDER BY version;
 
-CREATE EXTENSION pg_quorum VERSION '1.2';
-ALTER EXTENSION pg_quorum UPDATE;
-SELECT count(*) AS different
-FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
-DROP EXTENSION pg_quorum;
-
-CREATE EXTENSION pg_quorum VERSION '1.3';
-ALTER EXTENSION pg_quorum UPDATE;
-SELECT count(*) AS different
-FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
-DROP EXTENSION pg_quorum;
-
-CREATE EXTENSION pg_quorum VERSION '1.4';
-ALTER EXTENSION pg_quorum UPDATE;
-SELECT count(*) AS different
-FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
-DROP EXTENSION pg_quorum;
-
-CREATE EXTENSION pg_quorum VERSION '1.5';
-ALTER EXTENSION pg_quorum UPDATE;
-SELECT count(*) AS different
-FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
-DROP EXTENSION pg_quorum;
-
-CREATE EXTENSION pg_quorum VERSION '1.6';
-ALTER EXTENSION pg_quorum UPDATE;
-SELECT count(*) AS different
-FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
-DROP EXTENSION pg_quorum;
-
-CREATE EXTENSION pg_quorum VERSION '1.7';
-ALTER EXTENSION pg_quorum UPDATE;
-SELECT count(*) AS different
-FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
-DROP EXTENSION pg_quorum;
-
-CREATE EXTENSION pg_quorum VERSION '1.8';
-ALTER EXTENSION pg_quorum UPDATE;
-SELECT count(*) AS different
-FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
-DROP EXTENSION pg_quorum;
-
-CREATE EXTENSION pg_quorum VERSION '1.9';
-ALTER EXTENSION pg_quorum UPDATE;
-SELECT count(*) AS different
-FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
-DROP EXTENSION pg_quorum;
-
+-- A removed function that a user's view needs still works, and is no longer part of the extension, so that it is dumped.
 CREATE EXTENSION pg_quorum VERSION '2.0';
+CREATE VIEW public.survival AS SELECT * FROM quorum.get_survival();
+SELECT count(*) = count(reason_kind) AS reasons_have_kinds
+FROM (SELECT reason, reason_kind FROM quorum.status UNION ALL SELECT reason, reason_kind FROM quorum.members) r WHERE reason IS NOT NULL;
 ALTER EXTENSION pg_quorum UPDATE;
-SELECT count(*) AS different
-FROM ((TABLE public.made EXCEPT ALL TABLE public.surface) UNION ALL (TABLE public.surface EXCEPT ALL TABLE public.made)) d;
+SELECT survives IS NOT DISTINCT FROM (SELECT survives FROM quorum.status) AS works FROM public.survival;
+DROP VIEW public.survival;
+DROP FUNCTION quorum.get_survival();
 
 -- The update does not disclose a lag that the administrator has hidden.
 DROP EXTENSION pg_quorum;

@@ -70,6 +70,7 @@ DECLARE
 		|| ARRAY(SELECT format('SELECT * FROM quorum.%I', relname) FROM pg_class WHERE relnamespace = 'quorum'::regnamespace AND relkind IN ('r', 'v'))
 		|| ARRAY(SELECT format('SELECT * FROM quorum.%I()', proname) FROM pg_proc
 			WHERE pronamespace = 'quorum'::regnamespace AND pronargs = pronargdefaults
+				AND (prorettype <> 'record'::regtype OR proargmodes IS NOT NULL)
 				AND has_function_privilege('pg_monitor', oid, 'execute'));
 BEGIN
 	FOREACH statement IN ARRAY statements LOOP

@@ -32,6 +32,11 @@ SELECT pg_temp.holds($$quorum.is_leader() = (membership = 'member') AND quorum.l
 	AND leader IS NOT DISTINCT FROM CASE WHEN membership = 'member' THEN node_name END FROM quorum.status$$) AS leads_if_member;
 SELECT pg_temp.holds($$(quorum.health() IS NULL) = (membership <> 'member') FROM quorum.status$$) AS health_if_member;
 
+-- Its function returns the columns that the caller names, and checks their types.
+SELECT * FROM quorum.get_status_columns() AS s (of_a_later_release int4, phase text);
+SELECT pg_temp.sqlstate_of('SELECT * FROM quorum.get_status_columns() AS s (timeline text)') AS wrong_type,
+	pg_temp.sqlstate_of('SELECT quorum.get_status_columns()') AS no_columns;
+
 -- quorum.members is empty outside a cluster.  In a cluster, it has the voters, and this server as a leader without lag.
 SELECT pg_temp.holds($$coalesce(voters, 0) = (SELECT count(*) FROM quorum.members WHERE kind <> 'learner')
 	FROM quorum.status$$) AS has_voters;

@@ -176,7 +176,7 @@ sub answers
 		UNION ALL
 		SELECT format('SELECT * FROM quorum.%I();', proname) FROM pg_proc
 		WHERE pronamespace = 'quorum'::regnamespace AND pronargs = pronargdefaults AND has_function_privilege('pg_monitor', oid, 'execute')
-			AND proname NOT IN ('transaction', 'clock')
+			AND proname NOT IN ('transaction', 'clock') AND (prorettype <> 'record'::regtype OR proargmodes IS NOT NULL)
 			-- these also need REPLICATION
 			AND proname NOT IN ('relation_files', 'wal_barrier', 'get_hidden_hba_rules', 'get_configuration')});
 

@@ -12,7 +12,7 @@ sub findings
 	return $cluster->on($node, q{SELECT severity, what FROM quorum.check() WHERE severity <> 'ok'});
 }
 sub library_on { my ($node) = @_; return $node->basedir . '/extra.so' }
-sub successor { return $cluster->on($cluster->leader, 'SELECT next_leader FROM quorum.get_next_leader()') }
+sub successor { return $cluster->on($cluster->leader, 'SELECT next_leader FROM quorum.status') }
 
 sub install_on
 {

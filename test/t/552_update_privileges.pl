@@ -46,6 +46,22 @@ SQL
 	$node->safe_psql($_, 'DROP EXTENSION pg_quorum') for qw(postgres copy);
 }
 
+# ---- the functions behind the views ----
+
+$node->safe_psql('postgres', <<'SQL');
+CREATE EXTENSION pg_quorum VERSION '2.0';
+CREATE VIEW survival AS SELECT * FROM quorum.get_survival();
+ALTER EXTENSION pg_quorum UPDATE;
+SQL
+like(
+	($node->psql('postgres', "SET ROLE kept; SELECT * FROM quorum.$_"))[2],
+	qr/permission denied for function get_status/,
+	"a role without a grant reads no column through $_") for 'get_survival()', 'get_status_columns() AS s (phase text)';
+$node->command_ok([ 'pg_dump', '--no-sync', '-Fc', '-f', $dump, 'postgres' ], 'a view on a removed function: dump');
+$node->command_ok([ 'pg_restore', '-d', 'copy', $dump ], '... and restore');
+is($node->safe_psql('copy', 'SELECT count(*) FROM survival'), 1, '... and the view works');
+$node->safe_psql($_, 'DROP EXTENSION pg_quorum CASCADE') for qw(postgres copy);
+
 # ---- default privileges ----
 
 my $defaults = join '', map {

@@ -1,0 +1,27 @@
+/*
+ * released_symbols.c
+ *	  Entry points that only the SQL objects of earlier releases name.
+ *
+ * A released script never changes, and CREATE FUNCTION fails if the library lacks the symbol.  The
+ * objects of an earlier release are also in use from a restart with this library until the
+ * extension is updated.  Runs in backends.
+ */
+#include "postgres.h"
+
+#include "sql.h"
+
+#define ALIAS(symbol, function) \
+	PG_FUNCTION_INFO_V1(symbol); \
+	Datum symbol(PG_FUNCTION_ARGS) { return function(fcinfo); } \
+	extern int no_such_variable
+
+/* Up to version 2.0, the views join several functions, whose OUT parameters name the columns. */
+ALIAS(pgq_get_status, pgq_get_status_columns);
+ALIAS(pgq_get_lease_length, pgq_get_status_columns);
+ALIAS(pgq_get_survival, pgq_get_status_columns);
+ALIAS(pgq_get_next_leader, pgq_get_status_columns);
+ALIAS(pgq_get_members, pgq_get_member_columns);
+ALIAS(pgq_get_places, pgq_get_member_columns);
+ALIAS(pgq_get_learners, pgq_get_member_columns);
+ALIAS(pgq_get_lag_causes, pgq_get_member_columns);
+ALIAS(pgq_get_reason_kind, pgq_kind_of_shown_reason);
