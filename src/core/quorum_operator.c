@@ -9,11 +9,17 @@
 
 #include "quorum_internal.h"
 
+static bool
+is_running(const QuorumNode *node, int index)
+{
+	return quorum_is_heard(node, index) && !quorum_peer_has_left(node, &node->peers[index]);
+}
+
 /* Whoever moved the data of a lost member elsewhere has to be told more. */
 static QuorumRefusal
 name_taken(const QuorumNode *node, int index)
 {
-	return quorum_is_heard(node, index) ? QUORUM_REFUSAL_NAME_TAKEN : QUORUM_REFUSAL_NAME_OF_LOST;
+	return is_running(node, index) ? QUORUM_REFUSAL_NAME_TAKEN : QUORUM_REFUSAL_NAME_OF_LOST;
 }
 
 static QuorumRefusal
@@ -42,7 +48,10 @@ refuse_add(QuorumNode *node, const QuorumAdmin *admin)
 	return QUORUM_REFUSAL_NONE;
 }
 
-/* A request for a member that is on its way goes on with it; who was added is not added again. */
+/*
+ * Continue a request for a member that has this name and address already.  If that member has
+ * stopped, the server at its address may be a new one, which must not be reported as added.
+ */
 static void
 resume_add(QuorumNode *node, QuorumUpdate *update, int index, const QuorumAdmin *admin)
 {
@@ -50,6 +59,12 @@ resume_add(QuorumNode *node, QuorumUpdate *update, int index, const QuorumAdmin 
 	QuorumMember *member = &next.members[index];
 
 	quorum_outcome_is_about(node, member->id);
+	if (quorum_member_joined(member) && member->kind == admin->kind && member->becomes == 0 &&
+		is_running(node, index))
+	{
+		quorum_outcome_done(node, member->id);
+		return;
+	}
 	if (quorum_member_joined(member) && member->becomes != admin->kind)
 	{
 		node->outcome.in_the_way = member->id;

@@ -112,7 +112,7 @@ canon_peer(const QuorumNode *node, QuorumPeer *peer)
 	peer->read_obstacle = 0;
 	peer->replay_lsn = peer->received_lsn = peer->replay_max = 0;
 	peer->replayed_at = 0;
-	peer->gossip_heard_at = 0;
+	peer->gossip_heard_at = peer->lost_at = 0;
 	peer->reply_retry_at = 0;
 	peer->doubt_at = 0;
 	peer->verdict = 0;

@@ -57,7 +57,8 @@ request_takeover(FunctionCallInfo fcinfo, bool execute, QuorumView *view)
 				 errmsg("this server is not at site \"%s\"", site),
 				 errhint("A site takeover must be started on a member of the site that takes "
 						 "over. The view quorum.members shows the site of each member.")));
-	(void) pgq_ask_worker(&request, REQUEST_TIMEOUT_US);
+	if (!execute || view->role != QUORUM_ROLE_LEADER || !pgq_request_is_repeated(&request))
+		(void) pgq_ask_worker(&request, REQUEST_TIMEOUT_US);
 	pgq_require_part(view);
 }
 

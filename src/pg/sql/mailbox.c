@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "datatype/timestamp.h"
 #include "miscadmin.h"
 #include "storage/proc.h"
 
@@ -25,9 +26,26 @@ static bool request_taken(uint64 id);
 QuorumNodeId
 pgq_ask_worker(const QuorumAdmin *wanted, int64 timeout_us)
 {
+	uint64		give_up_at = pgq_now_mono() + timeout_us;
 	PgqRequest	outcome;
 
+	/* A switchover must not wait here, because its clients are paused. */
+	bool		is_repeated = wanted->type != QUORUM_ADMIN_SWITCHOVER && pgq_request_is_repeated(wanted);
+
 	wait_for_outcome(put_request(wanted), timeout_us, &outcome);
+
+	/* The change that the earlier call began is in the way, or has removed the member. */
+	while (is_repeated && outcome.refusal == QUORUM_REFUSAL_OTHER_CHANGE)
+	{
+		pgq_latch_sleep(POLL_MS);
+		timeout_us = (int64) (give_up_at - pgq_now_mono());
+		if (timeout_us < USECS_PER_SEC)
+			pgq_raise_refusal_error(QUORUM_REFUSAL_NOT_DONE_YET, QUORUM_NO_NODE, NULL);
+		wait_for_outcome(put_request(wanted), timeout_us, &outcome);
+	}
+	if (is_repeated && wanted->type == QUORUM_ADMIN_REMOVE_MEMBER &&
+		outcome.refusal == QUORUM_REFUSAL_NO_MEMBER)
+		return QUORUM_NO_NODE;
 	if (outcome.failed && outcome.refusal == QUORUM_REFUSAL_NOT_DONE_YET)
 		pgq_raise_error_if_member_not_ready(outcome.node_id);
 	if (outcome.failed && outcome.refusal != QUORUM_REFUSAL_NONE)
@@ -88,6 +106,24 @@ same_request(const QuorumAdmin *a, const QuorumAdmin *b)
 		(a->limit_us == b->limit_us || a->type != QUORUM_ADMIN_PAUSE) &&
 		strcmp(a->name, b->name) == 0 && strcmp(a->host, b->host) == 0 &&
 		strcmp(a->zone, b->zone) == 0 && a->on == b->on && a->turn == b->turn;
+}
+
+/*
+ * Return true if the last request on this server was the same, and has taken effect or may still
+ * do so.  Its caller may have timed out, so the result of that request must not fail this one.
+ */
+bool
+pgq_request_is_repeated(const QuorumAdmin *wanted)
+{
+	const PgqRequest *last = &pgq_shared->request;
+	bool		is_repeated;
+
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	is_repeated = last->id != 0 && same_request(&last->admin, wanted) &&
+		(!last->failed || last->refusal == QUORUM_REFUSAL_NOT_DONE_YET ||
+		 last->refusal == QUORUM_REFUSAL_OTHER_CHANGE || last->refusal == QUORUM_REFUSAL_NO_MEMBER);
+	LWLockRelease(pgq_shared->lock);
+	return is_repeated;
 }
 
 static int

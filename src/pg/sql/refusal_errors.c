@@ -134,7 +134,7 @@ pgq_raise_error_if_member_not_ready(QuorumNodeId id)
 	else
 		return;
 	ereport(ERROR,
-			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			(errcode(ERRCODE_QUERY_CANCELED),
 			 errmsg("%s", quorum_refusal_words(QUORUM_REFUSAL_NOT_DONE_YET)->message),
 			 errdetail("Member \"%s\" is not ready. %s.", found->member.name, detail),
 			 errhint("%s", hint)));
