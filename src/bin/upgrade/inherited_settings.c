@@ -2,10 +2,8 @@
  * inherited_settings.c
  *	  Determine the settings that the new server of a major upgrade inherits from the old leader.
  *
- * They are taken from the leader's configuration files and command line.  pg_settings alone is not
- * enough: it omits placeholders such as "app.tenant", and hides a configured value if the session,
- * its role or its database overrides it.  settings_diff.c verifies the result against the
- * values that the two running servers report.
+ * They are taken from the leader's configuration files and command line, as for a new member.
+ * settings_diff.c verifies the result against the values that the two running servers report.
  */
 #include "upgrade.h"
 
@@ -14,22 +12,11 @@
 
 /*
  * Query for the name, in lower case, and the value of each setting in the configuration files or on
- * the command line.  "rank" and "seqno" give the order in which the server applies them.
- *
- * postmaster.opts has each argument in double quotes.  We take "-c name=value" and "--name=value"
- * from there, and the settings of short options such as -B from pg_settings.
+ * the command line.  "ordinality" gives the order in which the server applies them.
  */
 const char configured_settings_sql[] =
-"SELECT DISTINCT ON (1) lower(name) AS name, value, rank, seqno FROM ("
-" SELECT name, setting, 1, seqno FROM pg_file_settings WHERE name IS NOT NULL"
-" UNION ALL SELECT name, current_setting(name), 2, 0 FROM pg_settings WHERE source = 'command line'"
-" UNION ALL SELECT translate(m[2], '-', '_'), m[3], 3, n FROM ("
-"  SELECT regexp_match(argument, '^(-c|--)?([[:alnum:]_.$-]+)=(.*)') AS m, n,"
-"   lag(argument) OVER (ORDER BY n) AS previous"
-"  FROM string_to_table(substring(pg_read_file('postmaster.opts'), ' \"(.*)\"'), '\" \"')"
-"   WITH ORDINALITY AS a (argument, n)) AS o"
-"  WHERE m[1] IS NOT NULL OR m IS NOT NULL AND previous = '-c'"
-") AS s (name, value, rank, seqno) ORDER BY 1, rank DESC, seqno DESC";
+"SELECT DISTINCT ON (1) lower(name) AS name, coalesce(value, '') AS value, ordinality"
+" FROM quorum.get_configuration() WITH ORDINALITY WHERE name IS NOT NULL ORDER BY 1, ordinality DESC";
 
 /* SQL condition: the value belongs to the old server, although other values are carried over. */
 #define HAS_REPLACED_VALUE \
@@ -39,12 +26,15 @@ const char configured_settings_sql[] =
 " OR name = 'cluster_name' AND value ~ '^[0-9]+/'"
 
 /*
- * Query for the errors at which the server stops reading its files, so that pg_file_settings is
- * incomplete.  The excluded message only reports a pending restart.
+ * Query for the errors at which the server stops reading its settings, and for invalid access
+ * rules.  The excluded message only reports a pending restart.
  */
 static const char file_errors_sql[] =
-"SELECT string_agg(concat(error, ' in ' || sourcefile || ', line ' || sourceline), '; ')"
-" FROM pg_file_settings WHERE name IS NULL AND error NOT LIKE 'parameter %'";
+"SELECT string_agg(error, '; ') FROM ("
+" SELECT concat(error, ' in ' || sourcefile || ', line ' || sourceline) FROM pg_file_settings"
+"  WHERE name IS NULL AND error NOT LIKE 'parameter %'"
+" UNION ALL SELECT concat(error, ' in the access rules, line ', line_number) FROM pg_hba_file_rules"
+"  WHERE type IS NULL) AS e (error)";
 
 static const char member_settings_sql[] =
 "SELECT string_agg(format('%s of %s', name, member), ', ' ORDER BY member, name)"
@@ -58,7 +48,7 @@ char *
 inherited_settings_query(void)
 {
 	return psprintf("SELECT name, value FROM (%s) AS c WHERE name <> ALL (%s)"
-					" AND NOT (" HAS_REPLACED_VALUE ") ORDER BY rank, seqno",
+					" AND NOT (" HAS_REPLACED_VALUE ") ORDER BY ordinality",
 					configured_settings_sql,
 					sql_setting_names(UPGRADE_REPLACED | UPGRADE_OMITTED | UPGRADE_FILE));
 }

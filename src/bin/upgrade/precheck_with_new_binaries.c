@@ -254,20 +254,18 @@ check_settings_accepted(UpgradeEnv *env, const char *directory)
 {
 	const char *arguments[] = {psprintf("%s/postgres", env->new_bindir), "-C", "max_connections", "-D",
 	directory, "-c", "lc_messages=C", NULL};
-	PGresult   *rows = query_checked(env->leader,
-									 psprintf("(%s) UNION %s", inherited_settings_query(), role_settings_sql),
-									 0, NULL, env->timeout_ms);
+	PGresult   *rows;
 	CollectedErrors errors = {.text = createPQExpBuffer(), .names = createPQExpBuffer()};
 	bool		accepted;
 
+	if (!inherited_settings_check_files(env, &env->report))
+		return false;
+	rows = query_checked(env->leader,
+						 psprintf("(%s) UNION %s", inherited_settings_query(), role_settings_sql),
+						 0, NULL, env->timeout_ms);
 	if (rows == NULL)
 	{
 		WARN(&env->report, "the settings could not be read");
-		return false;
-	}
-	if (!inherited_settings_check_files(env, &env->report))
-	{
-		PQclear(rows);
 		return false;
 	}
 	inherited_settings_report_exceptions(env);

@@ -1,6 +1,6 @@
 /*
  * export_configuration.c
- *	  SQL function quorum.get_configuration(), from which a new member takes its configuration.
+ *	  SQL function quorum.get_configuration(), from which join and upgrade take the configuration.
  *
  * A base backup lacks the files outside the data directory.  pg_settings is no substitute: it omits
  * settings such as "app.tenant", and hides a value that the session or pg_quorum overrides.  So we
@@ -173,6 +173,23 @@ may_read_configuration(void)
 }
 
 /*
+ * Return the value that the server's command line gives a setting, or NULL.  The locations of the
+ * server's own files do not count: PostgreSQL overrides them with absolute paths, and a restart in
+ * place adds them to the command line.
+ */
+static const char *
+command_line_value(const struct config_generic *guc)
+{
+	bool		is_location = guc->context == PGC_POSTMASTER && guc->vartype == PGC_STRING &&
+		guc->reset_source == PGC_S_OVERRIDE;
+	const char *value = is_location ? NULL : pgq_config_find_on_command_line(guc->name);
+
+	/* A SET in this session hides the value of a short option such as -S. */
+	return value == NULL && guc->reset_source == PGC_S_ARGV ?
+		GetConfigOptionResetString(guc->name) : value;
+}
+
+/*
  * Return this server's settings in the order in which it applies them, then its access rules and
  * user name mappings.  They may contain passwords, which not even a base backup need have.
  */
@@ -198,8 +215,10 @@ pgq_get_configuration(PG_FUNCTION_ARGS)
 	}
 	for (int i = 0; i < count; i++)
 	{
-		if (all[i]->reset_source == PGC_S_ARGV)
-			emit(fcinfo, "command line", all[i]->name, GetConfigOptionResetString(all[i]->name), NULL);
+		const char *value = command_line_value(all[i]);
+
+		if (value != NULL)
+			emit(fcinfo, "command line", all[i]->name, value, NULL);
 	}
 	emit_auth_file(fcinfo, HbaFileName, true);
 	emit_auth_file(fcinfo, IdentFileName, false);
