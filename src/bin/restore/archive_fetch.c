@@ -16,6 +16,7 @@
 #include "common/archive.h"
 #include "fe_utils/string_utils.h"
 #include "shared/directory_scan.h"
+#include "shared/timeline_history_line.h"
 
 /*
  * Return a shell command that runs restore_command for the file "name" in the data directory, with
@@ -147,7 +148,6 @@ record_earlier_restore(Archive *archive, int index, uint64 switch_lsn, const cha
 {
 	ArchiveScanResult *found = archive->found;
 
-	reason += strspn(reason, " \t");
 	if (!archive_follows_latest_timeline(archive) || switch_lsn < archive->backup->start_lsn ||
 		(strncmp(reason, "before ", 7) != 0 && strncmp(reason, "after ", 6) != 0 &&
 		 strncmp(reason, "at restore point ", 17) != 0))
@@ -181,17 +181,13 @@ archive_read_timeline_history(Archive *archive)
 	while (text != NULL && (line = strsep(&text, "\n")) != NULL &&
 		   archive->history_count < TIMELINES_MAX)
 	{
-		uint32		before;
-		uint32		high;
-		uint32		low;
-		int			length = 0;
+		PgqHistoryLine entry;
 
-		if (sscanf(line, "%u %X/%X%n", &before, &high, &low, &length) != 3)
+		if (!pgq_history_line_parse(line, &entry))
 			continue;
-		record_earlier_restore(archive, archive->history_count, (uint64) high << 32 | low,
-							   line + length);
-		parts[archive->history_count - 1].timeline = before;
-		parts[archive->history_count++] = (HistoryEntry) {timeline, (uint64) high << 32 | low};
+		record_earlier_restore(archive, archive->history_count, entry.switch_lsn, entry.reason);
+		parts[archive->history_count - 1].timeline = entry.parent;
+		parts[archive->history_count++] = (HistoryEntry) {timeline, entry.switch_lsn};
 	}
 	if (archive->restore_history_index > 0)
 		archive->found->bypassed_timeline = parts[archive->restore_history_index].timeline - 1;

@@ -16,6 +16,8 @@
 
 #include <unistd.h>
 
+#include "shared/timeline_history_line.h"
+
 /* Terms without a leader skip timelines, so this many are tried after the latest one. */
 #define LATER_TIMELINES_PROBED	16
 
@@ -30,11 +32,10 @@ fetch_timeline_begin(Archive *archive, uint32 timeline)
 
 	while (text != NULL && (line = strsep(&text, "\n")) != NULL)
 	{
-		uint32		high;
-		uint32		low;
+		PgqHistoryLine entry;
 
-		if (sscanf(line, "%*u %X/%X", &high, &low) == 2)
-			begin = (uint64) high << 32 | low;
+		if (pgq_history_line_parse(line, &entry))
+			begin = entry.switch_lsn;
 	}
 	return begin;
 }

@@ -21,6 +21,7 @@
 #include "utils/memutils.h"
 
 #include "base/files.h"
+#include "shared/timeline_history_line.h"
 #include "timeline.h"
 
 /*
@@ -212,9 +213,8 @@ history_parse_line(PgqTimelines *history, TimeLineID target, const char *line, u
 {
 	uint64		parent_tag = *tag;
 	const PgqTimelinePart *last;
+	PgqHistoryLine entry;
 	uint32		tli;
-	uint32		high;
-	uint32		low;
 	XLogRecPtr	end;
 	XLogRecPtr	begin;
 
@@ -222,9 +222,10 @@ history_parse_line(PgqTimelines *history, TimeLineID target, const char *line, u
 	if (*line == '\0' || *line == '#')
 		return true;
 
-	if (sscanf(line, "%u %X/%X", &tli, &high, &low) != 3)
+	if (!pgq_history_line_parse(line, &entry))
 		return false;
-	end = ((uint64) high << 32) | low;
+	tli = entry.parent;
+	end = entry.switch_lsn;
 
 	last = history->count > 0 ? &history->parts[history->count - 1] : NULL;
 	begin = last ? last->end : InvalidXLogRecPtr;
