@@ -29,7 +29,7 @@ others(char *into)
 
 	while (fgets(line, sizeof(line), file) != NULL)
 	{
-		if (parse_passfile_line(line, ROLE, password) == MATCH_ROLE)
+		if (pgq_passfile_parse_line(line, ROLE, password) == MATCH_ROLE)
 			continue;
 		for (const char *c = line; *c != '\0'; c++)
 			into[length++] = *c;

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "bin/base/config_syntax.h"
+#include "shared/passfile_line.h"
 
 /*
  * Return "bytes" cryptographically random bytes (at most 64) as an allocated hex string.  Exits on
@@ -34,24 +35,6 @@ passfile_escape_field(const char *value)
 }
 
 /*
- * Return the password field of a password file line with its escapes removed, as libpq would read
- * it.
- */
-static char *
-passfile_unescape_field(const char *written)
-{
-	PQExpBuffer text = createPQExpBuffer();
-
-	for (; *written != '\0' && *written != ':' && strcmp(written, "\r") != 0; written++)
-	{
-		if (*written == '\\' && written[1] != '\0')
-			written++;
-		appendPQExpBufferChar(text, *written);
-	}
-	return text->data;
-}
-
-/*
  * Return the path of the password file in a data directory: the one in the key directory if it
  * exists, otherwise that of a cluster without encryption.
  */
@@ -66,18 +49,20 @@ passfile_locate(const char *directory)
 	return psprintf("%s/" PGQ_PLAIN_PASSFILE, directory);
 }
 
-/* Return the user's password from a password file, or NULL if it has no entry for that user. */
+/* Return the password that a password file has for the user on all hosts, or NULL. */
 static char *
 read_password_from_file(const char *path, const char *user)
 {
 	char	   *text = file_read_text_if_exists(path);
-	char	   *start = psprintf("*:*:*:%s:", passfile_escape_field(user));
 	char	   *line;
 
 	while ((line = strsep(&text, "\n")) != NULL)
 	{
-		if (strncmp(line, start, strlen(start)) == 0)
-			return passfile_unescape_field(line + strlen(start));
+		char	   *password = pg_malloc(strlen(line) + 1);
+
+		if (strncmp(line, "*:*:*:", 6) == 0 &&
+			pgq_passfile_parse_line(line, user, password) == MATCH_ROLE)
+			return password;
 	}
 	return NULL;
 }

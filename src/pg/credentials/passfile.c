@@ -18,21 +18,7 @@
 #include "base/files.h"
 #include "base/guc.h"
 #include "passfile.h"
-
-/*
- * How closely a passfile line matches a role, from worst to best.  The lines that pg_quorum writes
- * name the role explicitly.
- */
-typedef enum LineMatch
-{
-	MATCH_NONE,
-	MATCH_ANY_ROLE_ONE_HOST,	/* any user, but only one host, which need not be a member */
-	MATCH_ANY_ROLE_ANY_HOST,	/* wildcard user and wildcard host */
-	MATCH_ROLE
-} LineMatch;
-
-static LineMatch parse_passfile_line(const char *line, const char *role, char *password);
-static const char *parse_next_field(const char *text, char *field);
+#include "shared/passfile_line.h"
 
 /*
  * Read up to two passwords for a role, in file order, from the best-matching lines of the passfile.
@@ -44,7 +30,7 @@ pgq_passfile_try_read_role_passwords(const char *role, PgqPasswords *passwords)
 {
 	char		line[PGQ_PASSWORD_SIZE];
 	char		password[PGQ_PASSWORD_SIZE];
-	LineMatch	best = MATCH_ANY_ROLE_ONE_HOST;
+	PgqPassfileMatch best = MATCH_ANY_ROLE_ONE_HOST;
 	FILE	   *file;
 	bool		complete;
 
@@ -53,7 +39,7 @@ pgq_passfile_try_read_role_passwords(const char *role, PgqPasswords *passwords)
 	file = passwords->path[0] != '\0' ? AllocateFile(passwords->path, "r") : NULL;
 	while (file != NULL && fgets(line, sizeof(line), file) != NULL)
 	{
-		LineMatch	match = parse_passfile_line(line, role, password);
+		PgqPassfileMatch match = pgq_passfile_parse_line(line, role, password);
 
 		if (match > best)
 			passwords->count = 0;
@@ -106,46 +92,6 @@ pgq_passfile_fix_permissions(void)
 					 "this, set fsGroupChangePolicy to OnRootMismatch.")));
 }
 
-/*
- * Parse a host:port:database:user:password line as libpq does, and return how it matches the role.
- * On a match, copy the password into "password".  The port and database are ignored.
- */
-static LineMatch
-parse_passfile_line(const char *line, const char *role, char *password)
-{
-	bool		anywhere = strncmp(line, "*:", 2) == 0;
-	char		field[PGQ_PASSWORD_SIZE];
-
-	if (line[0] == '#')
-		return MATCH_NONE;
-	for (int i = 0; i < 4 && line != NULL; i++)
-		line = parse_next_field(line, field);
-	if (line == NULL || (strcmp(field, "*") != 0 && strcmp(field, role) != 0))
-		return MATCH_NONE;
-	(void) parse_next_field(line, password);
-	if (strcmp(field, role) == 0)
-		return MATCH_ROLE;
-	return anywhere ? MATCH_ANY_ROLE_ANY_HOST : MATCH_ANY_ROLE_ONE_HOST;
-}
-
-/*
- * Copy one field, removing backslash escapes.  Returns the start of the next field, or NULL if
- * none.
- */
-static const char *
-parse_next_field(const char *text, char *field)
-{
-	for (; *text != '\0' && *text != ':' && *text != '\n' && *text != '\r'; text++)
-	{
-		if (*text == '\\' && strchr("\r\n", text[1]) == NULL)	/* strchr() also matches the
-																 * terminator */
-			text++;
-		*field++ = *text;
-	}
-	*field = '\0';
-	return *text == ':' ? text + 1 : NULL;
-}
-
 /* Append a "*:*:*:role:password" line for each password. */
 static void
 append_password_lines(StringInfo text, const char *role, const PgqPasswords *passwords)
@@ -182,7 +128,7 @@ pgq_passfile_replace_role_passwords(const char *role, const PgqPasswords *passwo
 	initStringInfo(&text);
 	while (file != NULL && fgets(line, sizeof(line), file) != NULL)
 	{
-		LineMatch	match = parse_passfile_line(line, role, ignored);
+		PgqPassfileMatch match = pgq_passfile_parse_line(line, role, ignored);
 
 		/*
 		 * libpq uses the first matching line, so insert ours before it.  Wildcard lines are kept
