@@ -13,27 +13,18 @@
 
 #include "catalog/pg_conversion.h"
 #include "catalog/pg_namespace.h"
+#include "common/string.h"
 #include "mb/pg_wchar.h"
 #include "utils/builtins.h"
 
 #include "http/http.h"
 #include "valid_text.h"
 
-static int
-count_non_ascii_bytes(const char *string)
-{
-	int			count = 0;
-
-	for (; *string != '\0'; string++)
-		count += IS_HIGHBIT_SET(*string) ? 1 : 0;
-	return count;
-}
-
-/* Convert a string, with "?" for each character that is invalid or has no equivalent. */
+/* Convert from UTF-8, with "?" for each character that is invalid or has no equivalent. */
 static char *
-convert_or_replace(const char *string, int from, int to)
+convert_or_replace(const char *string, int to)
 {
-	Oid			function = FindDefaultConversion(PG_CATALOG_NAMESPACE, from, to);
+	Oid			function = FindDefaultConversion(PG_CATALOG_NAMESPACE, PG_UTF8, to);
 	const char *end = string + strlen(string);
 	StringInfoData result;
 
@@ -41,12 +32,12 @@ convert_or_replace(const char *string, int from, int to)
 	while (string < end)
 	{
 		char		converted[MAX_MULTIBYTE_CHAR_LEN * MAX_CONVERSION_GROWTH + 1] = "";
-		int			length = pg_encoding_verifymbchar(from, string, (int) (end - string));
+		int			length = pg_encoding_verifymbchar(PG_UTF8, string, (int) (end - string));
 
 		if (!IS_HIGHBIT_SET(*string))
 			converted[0] = *string;
 		else if (length > 0 && OidIsValid(function))
-			(void) pg_do_encoding_conversion_buf(function, from, to,
+			(void) pg_do_encoding_conversion_buf(function, PG_UTF8, to,
 												 (unsigned char *) unconstify(char *, string),
 												 length, (unsigned char *) converted,
 												 sizeof(converted), true);
@@ -57,25 +48,18 @@ convert_or_replace(const char *string, int from, int to)
 }
 
 /*
- * Return the message as a text value that is valid in the database's encoding, and can be sent to a
- * UTF-8 client.  Other characters become "?".  Must be called in a transaction.
- *
- * The message is taken as UTF-8 if over two thirds of its non-ASCII bytes fit that, which is rare
- * by chance.  Otherwise it is taken to be in the database's encoding.
+ * Return the message, which is taken to be UTF-8, as a text value in the database's encoding.
+ * Invalid bytes, and characters that this encoding lacks, become "?".  Must be called in a
+ * transaction.
  */
 Datum
 pgq_valid_text_datum(const char *message)
 {
 	int			encoding = GetDatabaseEncoding();
-	int			non_ascii = count_non_ascii_bytes(message);
-	char	   *utf8;
 
-	if (non_ascii == 0)
+	if (pg_is_ascii(message))
 		return CStringGetTextDatum(message);
-	utf8 = http_replace_invalid_utf8(pstrdup(message));
 	if (encoding == PG_UTF8 || encoding == PG_SQL_ASCII)
-		return CStringGetTextDatum(utf8);
-	if (3 * count_non_ascii_bytes(utf8) <= 2 * non_ascii)
-		utf8 = convert_or_replace(message, encoding, PG_UTF8);
-	return CStringGetTextDatum(convert_or_replace(utf8, PG_UTF8, encoding));
+		return CStringGetTextDatum(http_replace_invalid_utf8(pstrdup(message)));
+	return CStringGetTextDatum(convert_or_replace(message, encoding));
 }
