@@ -15,8 +15,8 @@
 
 extern const PgqBlock pgq_ack_floor_block;
 
-extern bool pgq_ack_floor_read_at_boot(const QuorumHardState *hard, QuorumWalPos *floor,
-									   QuorumWalPos *confirmed);
+extern pg_nodiscard bool pgq_ack_floor_read_at_boot(const QuorumHardState *hard,
+													QuorumWalPos *floor, QuorumWalPos *confirmed);
 
 /* In the quorum worker. */
 extern bool pgq_ack_floor_load(QuorumHardState *hard);
