@@ -89,8 +89,9 @@ like(
 	'restore refuses to wait for a standby');
 my ($rc, $out) = command_output('restore', place(2), @restore, '--set=wal_receiver_create_temp_slot=off');
 is($rc, 0, 'a backup that is followed by nearly empty segments is restored') or diag($out);
-is(ask(2, q{SELECT string_agg(name, ' ' ORDER BY name) FROM quorum.settings}),
-	'temp_buffers work_mem', '... and --set removes a setting that cannot be cluster-wide');
+is( ask(2, q{SELECT string_agg(name, ' ' ORDER BY name) FROM quorum.settings}),
+	'temp_buffers work_mem',
+	'... and --set removes a setting that cannot be cluster-wide');
 ok(!-e $ran, 'restore runs no recovery command of the backup');
 ok(!-e directory(2) . '/barman_wal', '... and removes the WAL that Barman has provided');
 kill_node(2);
