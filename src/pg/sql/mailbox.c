@@ -30,7 +30,8 @@ pgq_ask_worker(const QuorumAdmin *wanted, int64 timeout_us)
 	PgqRequest	outcome;
 
 	/* A switchover must not wait here, because its clients are paused. */
-	bool		is_repeated = wanted->type != QUORUM_ADMIN_SWITCHOVER && pgq_request_is_repeated(wanted);
+	bool		is_repeated = wanted->type != QUORUM_ADMIN_SWITCHOVER &&
+		pgq_request_is_repeated(wanted);
 
 	wait_for_outcome(put_request(wanted), timeout_us, &outcome);
 
