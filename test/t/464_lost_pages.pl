@@ -43,7 +43,7 @@ sub check_data
 	return $output =~ s/\s+/ /gr;
 }
 
-sub count_sound { return scalar(() = $_[0] =~ /ok n\d has every page that the other members have/g) }
+sub count_sound { return scalar(() = $_[0] =~ /ok n\d agrees with the other members on every page/g) }
 sub damage_of { return $cluster->ask($_[0], "SELECT pg_read_file('pg_quorum/pgsql_tmp.damage.page', 0, 200, true)") }
 
 sub write_buffers

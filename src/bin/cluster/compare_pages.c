@@ -504,7 +504,7 @@ report_findings(Comparison *comparison, CheckCounts *report)
 		if (comparison->wrong_places[i] != NULL)
 			report_wrong_member(comparison, i, report);
 		else if (is_conclusive)
-			OK("%s has every page that the other members have, in the same version", comparison->members[i]->name);
+			OK("%s agrees with the other members on every page that was compared", comparison->members[i]->name);
 	}
 }
 
