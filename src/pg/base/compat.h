@@ -73,9 +73,11 @@
 #elif PG_VERSION_NUM < 190000
 #define PGQ_OLDEST_VERSION_NUM	180000
 #define PGQ_OLDEST_VERSION		"18.0"
-#else
+#elif PG_VERSION_NUM < 200000
 #define PGQ_OLDEST_VERSION_NUM	190000
 #define PGQ_OLDEST_VERSION		"19.0"
+#else
+#error "this release of pg_quorum supports PostgreSQL 15 to 19; see docs/internals/postgres-internals.md to add a version"
 #endif
 #if PG_VERSION_NUM < PGQ_OLDEST_VERSION_NUM
 #error "the headers of this PostgreSQL are older than the oldest minor release that pg_quorum accepts"
