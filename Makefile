@@ -10,7 +10,7 @@
 MODULE_big = pg_quorum
 EXTENSION = control/pg_quorum
 DATA = $(sort $(wildcard control/pg_quorum--*.sql))
-DATA_built = build/pg_quorum--$(BIN_VERSION).sql
+DATA_built = $(CREATE_SQL) $(UPDATE_SQL)
 # These tests pass on any primary, and change nothing outside their database: they call only functions that pg_monitor may
 # execute, and create roles only in a transaction that is rolled back.  The others need the temporary server of "make check".
 REGRESS = 01_surface 07_update 10_views
@@ -23,6 +23,9 @@ PG_SRC = $(sort $(wildcard src/pg/*.c src/pg/*/*.c src/features/*/*.c))
 OBJS = $(patsubst %.c,%.o,$(CORE_SRC) $(NET_SRC) $(HTTP_SRC) $(SHARED_SRC) $(PG_SRC))
 
 BIN_VERSION := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" control/pg_quorum.control)
+RELEASED_VERSION := $(shell sed -n 's/^version //p' control/update/released.txt)
+CREATE_SQL = build/pg_quorum--$(BIN_VERSION).sql
+UPDATE_SQL = $(if $(filter $(BIN_VERSION),$(RELEASED_VERSION)),,build/pg_quorum--$(RELEASED_VERSION)--$(BIN_VERSION).sql)
 DEPENDENCIES = -MMD -MP
 OPENSSL_LIBS = -lssl -lcrypto
 
@@ -50,9 +53,15 @@ include src/rules.mk
 include control/rules.mk
 -include test/rules.mk
 
-$(DATA_built): control/pg_quorum.sql
+sql-scripts: $(DATA_built)
+
+$(CREATE_SQL): control/pg_quorum.sql
 	@mkdir -p $(@D)
 	cp $< $@
+
+$(UPDATE_SQL): control/pg_quorum.sql $(wildcard control/update/*)
+	@mkdir -p $(@D)
+	perl control/update/assemble.pl $(BIN_VERSION) >$@
 
 COMMON_TARGETS = all install check clean docs deb drill test release-check tidy lint unit
 print_targets = sed -n -e 's/^\#\#$$//p' -e 's/^\#\# //p' $(filter-out %.d,$(MAKEFILE_LIST:$(dir $(PGXS))%=))
@@ -66,4 +75,4 @@ help:
 help-all:
 	@$(print_targets)
 
-.PHONY: help help-all
+.PHONY: sql-scripts help help-all

@@ -5,7 +5,9 @@
  * The public objects (docs/sql.md) come first; a view follows the functions and tables that it
  * reads.  The internal objects (docs/internals/functions.md) come last.
  *
- * Make each change in the newest update script too.  sql/07_update.sql compares the results.
+ * The build derives the newest update script from this file (update/assemble.pl).  Each object is
+ * therefore one paragraph, with its COMMENT, REVOKE and GRANT.  A released function keeps its
+ * arguments and result, and a view gets new columns only at its end.
  *
  * Use only ASCII, because PostgreSQL reads the script in the encoding of the database.
  *
@@ -1512,14 +1514,16 @@ GRANT EXECUTE ON FUNCTION quorum.get_wal_directory() TO pg_monitor;
 CREATE FUNCTION quorum.read_data_file(path text)
 RETURNS bytea
 LANGUAGE C STRICT VOLATILE PARALLEL SAFE AS 'MODULE_PATHNAME', 'pgq_read_data_file';
+COMMENT ON FUNCTION quorum.read_data_file(text) IS
+	'Internal: reads a file for pg_rewind like pg_read_binary_file(), but only from PostgreSQL''s data files';
+REVOKE ALL ON FUNCTION quorum.read_data_file(text) FROM PUBLIC;
+
 CREATE FUNCTION quorum.read_data_file(path text, start bigint, length bigint, missing_ok boolean)
 RETURNS bytea
 LANGUAGE C STRICT VOLATILE PARALLEL SAFE AS 'MODULE_PATHNAME', 'pgq_read_data_file';
-COMMENT ON FUNCTION quorum.read_data_file(text) IS
-	'Internal: reads a file for pg_rewind like pg_read_binary_file(), but only from PostgreSQL''s data files';
 COMMENT ON FUNCTION quorum.read_data_file(text, bigint, bigint, boolean) IS
 	'Internal: reads a file for pg_rewind like pg_read_binary_file(), but only from PostgreSQL''s data files';
-REVOKE ALL ON FUNCTION quorum.read_data_file(text), quorum.read_data_file(text, bigint, bigint, boolean) FROM PUBLIC;
+REVOKE ALL ON FUNCTION quorum.read_data_file(text, bigint, bigint, boolean) FROM PUBLIC;
 
 -- The argument is sealed like that of settings_trial().
 CREATE FUNCTION quorum.get_tablespace_problem(sealed text) RETURNS text

@@ -37,6 +37,7 @@ RUN apt-get update && \
     dpkg-deb --extract postgresql-server-dev-*.deb /
 COPY Makefile ./
 COPY control/*.mk control/pg_quorum* control/
+COPY control/update control/update
 COPY docs/command.md docs/
 COPY docs/monitoring docs/monitoring
 COPY src src

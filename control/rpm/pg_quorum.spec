@@ -39,12 +39,11 @@ BuildRequires:  gcc
 BuildRequires:  krb5-devel
 BuildRequires:  make
 BuildRequires:  openssl-devel
-BuildRequires:  perl-interpreter
+BuildRequires:  perl-core
 BuildRequires:  postgresql%{pgmajorversion}-devel
 BuildRequires:  systemd-rpm-macros
 # For "make check".
 BuildRequires:  diffutils
-BuildRequires:  perl-core
 BuildRequires:  postgresql%{pgmajorversion}-server
 BuildRequires:  tar
 

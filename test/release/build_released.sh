@@ -36,6 +36,10 @@ mkdir -p "$tree" "$result"
 git cat-file -e "$commit^{commit}" 2>/dev/null || { echo "the history does not have $commit"; exit 0; }
 git archive "$commit" Makefile control docs/command.md src test/fuzz/rules.mk | tar -x -C "$tree"
 cp "$tree"/control/pg_quorum* "$result"
+if [ -d "$tree/control/update" ]; then
+	$MAKE -s -C "$tree" sql-scripts
+	cp "$tree"/build/*.sql "$result"
+fi
 if [ -e "$cached" ]; then
 	cp "$cached" "$result"
 else

@@ -51,8 +51,11 @@ SQL
 $node->safe_psql('postgres', <<'SQL');
 CREATE EXTENSION pg_quorum VERSION '2.0';
 CREATE VIEW survival AS SELECT * FROM quorum.get_survival();
+REVOKE EXECUTE ON FUNCTION quorum.get_members FROM pg_monitor;
 ALTER EXTENSION pg_quorum UPDATE;
 SQL
+is($node->safe_psql('postgres', q{SELECT has_function_privilege('pg_monitor', 'quorum.get_members()', 'EXECUTE')}),
+	'f', 'the update of a function keeps what a user has revoked');
 like(
 	($node->psql('postgres', "SET ROLE kept; SELECT * FROM quorum.$_"))[2],
 	qr/permission denied for function get_status/,
