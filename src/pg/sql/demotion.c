@@ -79,30 +79,3 @@ pgq_get_turn(PG_FUNCTION_ARGS)
 	values[1] = Int64GetDatum(view->turn);
 	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(row, values, nulls)));
 }
-
-/* Define a function of the former upgrade with a copy. */
-#define REMOVED_FUNCTION(name) \
-	PG_FUNCTION_INFO_V1(name); \
-	Datum name(PG_FUNCTION_ARGS) { return reject_upgrade_with_copy(); }
-
-static Datum
-reject_upgrade_with_copy(void)
-{
-	ereport(ERROR,
-			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-			 errmsg("this release of pg_quorum cannot continue a major upgrade with a copy"),
-			 errhint("Run pg_quorum 2.0 on all members of both clusters, and end the upgrade with "
-					 "\"pg_quorum upgrade --finish\" or \"--remove\".")));
-}
-
-/* Released SQL scripts name this function. */
-REMOVED_FUNCTION(pgq_decline_turn)
-
-/* Released SQL scripts name this function too. */
-REMOVED_FUNCTION(pgq_expect_clients)
-
-/* The event trigger of an unfinished upgrade must reject DDL that the other cluster would miss. */
-REMOVED_FUNCTION(pgq_note_command)
-
-/* The trigger that executed such DDL in the other cluster. */
-REMOVED_FUNCTION(pgq_run_command)

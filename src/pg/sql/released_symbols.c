@@ -25,3 +25,20 @@ ALIAS(pgq_get_places, pgq_get_member_columns);
 ALIAS(pgq_get_learners, pgq_get_member_columns);
 ALIAS(pgq_get_lag_causes, pgq_get_member_columns);
 ALIAS(pgq_get_reason_kind, pgq_kind_of_shown_reason);
+
+static Datum
+reject_upgrade_with_copy(PG_FUNCTION_ARGS)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+			 errmsg("this release of pg_quorum cannot continue a major upgrade with a copy"),
+			 errhint("Run pg_quorum 2.0 on all members of both clusters, and end the upgrade with "
+					 "\"pg_quorum upgrade --finish\" or \"--remove\".")));
+}
+
+ALIAS(pgq_decline_turn, reject_upgrade_with_copy);
+ALIAS(pgq_expect_clients, reject_upgrade_with_copy);
+
+/* The triggers of an unfinished upgrade must reject DDL that the other cluster would miss. */
+ALIAS(pgq_note_command, reject_upgrade_with_copy);
+ALIAS(pgq_run_command, reject_upgrade_with_copy);
