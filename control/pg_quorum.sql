@@ -1567,32 +1567,6 @@ COMMENT ON FUNCTION quorum.report_damaged_page(text, bigint) IS
 REVOKE ALL ON FUNCTION quorum.report_damaged_page(text, bigint) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.report_damaged_page(text, bigint) TO pg_monitor;
 
-CREATE FUNCTION quorum.empty_pages(path text, start bigint, count bigint)
-RETURNS TABLE (first_block bigint, blocks bigint)
-LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
-AS 'MODULE_PATHNAME', 'pgq_empty_pages';
-COMMENT ON FUNCTION quorum.empty_pages(text, bigint, bigint) IS
-	'Internal: returns the runs of uninitialized or missing pages in a range of a relation file';
-REVOKE ALL ON FUNCTION quorum.empty_pages(text, bigint, bigint) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION quorum.empty_pages(text, bigint, bigint) TO pg_monitor;
-
-CREATE FUNCTION quorum.first_written_page(path text, start bigint, count bigint, up_to pg_lsn) RETURNS bigint
-LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
-AS 'MODULE_PATHNAME', 'pgq_first_written_page';
-COMMENT ON FUNCTION quorum.first_written_page(text, bigint, bigint, pg_lsn) IS
-	'Internal: returns the first valid page in a range of a relation file that was not modified after a WAL location, '
-	'or NULL if there is none';
-REVOKE ALL ON FUNCTION quorum.first_written_page(text, bigint, bigint, pg_lsn) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION quorum.first_written_page(text, bigint, bigint, pg_lsn) TO pg_monitor;
-
-CREATE FUNCTION quorum.report_lost_page(path text, block bigint) RETURNS boolean
-LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
-AS 'MODULE_PATHNAME', 'pgq_report_lost_page';
-COMMENT ON FUNCTION quorum.report_lost_page(text, bigint) IS
-	'Internal: marks this member as damaged and returns true if the page is uninitialized or missing';
-REVOKE ALL ON FUNCTION quorum.report_lost_page(text, bigint) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION quorum.report_lost_page(text, bigint) TO pg_monitor;
-
 CREATE FUNCTION quorum.report_invalid_wal(lsn pg_lsn) RETURNS boolean
 LANGUAGE C STRICT VOLATILE PARALLEL UNSAFE
 AS 'MODULE_PATHNAME', 'pgq_report_invalid_wal';

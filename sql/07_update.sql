@@ -80,11 +80,12 @@ END $$;
 SELECT min(version) AS oldest, count(*) > 10 AS many FROM updates;
 SELECT * FROM updates WHERE NOT served OR NOT is_newest OR difference IS NOT NULL ORDER BY version;
 
--- A removed function that a user's view needs still works, and is no longer part of the extension, so that it is dumped.
+-- A removed function still works or explains itself.  If a user's view needs it, it only leaves the extension.
 CREATE EXTENSION pg_quorum VERSION '2.0';
 CREATE VIEW public.survival AS SELECT * FROM quorum.get_survival();
 SELECT count(*) = count(reason_kind) AS reasons_have_kinds
 FROM (SELECT reason, reason_kind FROM quorum.status UNION ALL SELECT reason, reason_kind FROM quorum.members) r WHERE reason IS NOT NULL;
+SELECT quorum.report_lost_page('global/1262', 0);
 ALTER EXTENSION pg_quorum UPDATE;
 SELECT survives IS NOT DISTINCT FROM (SELECT survives FROM quorum.status) AS works FROM public.survival;
 DROP VIEW public.survival;

@@ -67,19 +67,12 @@ like(
 	($n1->psql('postgres', "SELECT quorum.page_digests('$cold/../../../PG_VERSION', 0, 1)"))[2],
 	qr/invalid range of pages/,
 	'only relation files can be read');
-is( $cluster->ask(
-		$n2,
-		"SELECT quorum.report_lost_page(pg_relation_filepath('pg_am'), 0), quorum.report_lost_page('base/5/999999', 0)"
-	),
-	'f|f',
-	'a page with contents, or one of a dropped relation, is not lost');
 is($cluster->ask($n1, "SELECT count(*) FROM quorum.relation_files() WHERE path = pg_relation_filepath('scratch')"),
 	0, 'unlogged relations are not compared');
 
 # ---- no false alarm ----
 
-$n2->safe_psql('postgres',
-	"SET ROLE backup; SELECT quorum.report_lost_page('$cold', 1000), quorum.report_damaged_page('$cold', 0)");
+$n2->safe_psql('postgres', "SET ROLE backup; SELECT quorum.report_damaged_page('$cold', 0)");
 is(damage_of($n2), '', 'a role for backups cannot mark a member as damaged');
 
 # Report positions at which no WAL record starts: inside a long record, in the unused rest of a segment, and in a
@@ -112,12 +105,6 @@ is( $n1->safe_psql(
 	'a position at which no record begins is no evidence of invalid WAL');
 
 $n1->safe_psql('postgres', 'CHECKPOINT');
-is( $cluster->ask(
-		$n1,
-		"SELECT quorum.first_written_page('$cold', 2, 5, lsn) FROM unnest(ARRAY[pg_current_wal_lsn(), '0/1000000']) lsn ORDER BY 1 NULLS FIRST"
-	),
-	"\n2",
-	'a page that was modified later is no evidence');
 
 # Append all-zero pages, as PostgreSQL does when it extends a relation by several pages.  They are not damage.
 write_at($n1->data_dir . "/$cold", -s $n1->data_dir . "/$cold", "\0" x 16384);

@@ -51,9 +51,6 @@ PG_FUNCTION_INFO_V1(pgq_relation_files);
 PG_FUNCTION_INFO_V1(pgq_page_digests);
 PG_FUNCTION_INFO_V1(pgq_file_relation);
 PG_FUNCTION_INFO_V1(pgq_report_damaged_page);
-PG_FUNCTION_INFO_V1(pgq_empty_pages);
-PG_FUNCTION_INFO_V1(pgq_first_written_page);
-PG_FUNCTION_INFO_V1(pgq_report_lost_page);
 PG_FUNCTION_INFO_V1(pgq_report_invalid_wal);
 PG_FUNCTION_INFO_V1(pgq_wal_barrier);
 
@@ -473,89 +470,6 @@ pgq_report_damaged_page(PG_FUNCTION_ARGS)
 			 errdetail("Only a superuser or the replication role of the members may report a damaged page."),
 			 errhint("Run \"pg_quorum check --data -D DATADIR\" on the host of a member.")));
 	PG_RETURN_BOOL(false);
-}
-
-/* ---- COMPAT 2.0: its command compares only whether pages are empty ---- */
-
-static bool
-is_page_empty(PageRange *range, BlockNumber block)
-{
-	PGAlignedBlock page;
-
-	return read_page(range, block, &page) < BLCKSZ || PageIsNew(page.data);
-}
-
-/*
- * quorum.empty_pages(path, first_block, blocks): return the runs of empty pages in the range.
- */
-Datum
-pgq_empty_pages(PG_FUNCTION_ARGS)
-{
-	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
-	PageRange	range;
-
-	open_page_range(&range, fcinfo, PG_GETARG_INT64(1), PG_GETARG_INT64(2));
-	InitMaterializedSRF(fcinfo, 0);
-	for (int64 block = range.first; block < range.end; block++)
-	{
-		int64		first = block;
-
-		while (block < range.end && is_page_empty(&range, (BlockNumber) block))
-			block++;
-		if (block > first)
-		{
-			Datum		values[] = {Int64GetDatum(first), Int64GetDatum(block - first)};
-			bool		nulls[lengthof(values)] = {false};
-
-			tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
-		}
-	}
-	close_page_range(&range);
-	return (Datum) 0;
-}
-
-/*
- * quorum.first_written_page(path, first_block, blocks, up_to): return the first valid page in the
- * range that was last modified at or before the LSN "up_to", or NULL.
- */
-Datum
-pgq_first_written_page(PG_FUNCTION_ARGS)
-{
-	PageRange	range;
-	PGAlignedBlock page;
-
-	open_page_range(&range, fcinfo, PG_GETARG_INT64(1), PG_GETARG_INT64(2));
-	for (BlockNumber block = range.first;
-		 block < range.end && read_page(&range, block, &page) == BLCKSZ; block++)
-	{
-		if (!PageIsNew(page.data) && is_page_replicated(&range, page.data) &&
-			PageGetLSN(page.data) <= PG_GETARG_LSN(3) && pgq_page_is_verified(page.data, block))
-		{
-			close_page_range(&range);
-			PG_RETURN_INT64(block);
-		}
-	}
-	close_page_range(&range);
-	PG_RETURN_NULL();
-}
-
-/*
- * quorum.report_lost_page(path, block): return whether the page is still empty, and if so report it
- * as damaged.
- */
-Datum
-pgq_report_lost_page(PG_FUNCTION_ARGS)
-{
-	PageRange	range;
-	bool		is_lost;
-
-	open_page_range(&range, fcinfo, PG_GETARG_INT64(1), 1);
-	is_lost = range.first < range.end && is_page_empty(&range, range.first) &&
-		!is_database_dropped(pgq_locator_database(&range.files));
-	close_page_range(&range);
-	if (is_lost)
-		(void) pgq_report_damaged_page(fcinfo);
-	PG_RETURN_BOOL(is_lost);
 }
 
 /* ---- WAL ---- */

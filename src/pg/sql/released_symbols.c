@@ -42,3 +42,16 @@ ALIAS(pgq_expect_clients, reject_upgrade_with_copy);
 /* The triggers of an unfinished upgrade must reject DDL that the other cluster would miss. */
 ALIAS(pgq_note_command, reject_upgrade_with_copy);
 ALIAS(pgq_run_command, reject_upgrade_with_copy);
+
+static Datum
+reject_old_page_comparison(PG_FUNCTION_ARGS)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+			 errmsg("this member compares pages only for pg_quorum 2.1 or later"),
+			 errhint("Finish the upgrade of the cluster, and run the new \"pg_quorum check --data\".")));
+}
+
+ALIAS(pgq_empty_pages, reject_old_page_comparison);
+ALIAS(pgq_first_written_page, reject_old_page_comparison);
+ALIAS(pgq_report_lost_page, reject_old_page_comparison);
