@@ -69,9 +69,10 @@ BEGIN
 		ALTER EXTENSION pg_quorum UPDATE;
 		INSERT INTO updates
 		SELECT released, shown ? 'phase' AND shown <@ pg_temp.shown(), installed_version = default_version, (
+			WITH updated AS MATERIALIZED (TABLE public.surface)
 			SELECT string_agg(d::text, E'\n') FROM (
-				(SELECT 'missing', * FROM (TABLE public.made EXCEPT ALL TABLE public.surface) m) UNION ALL
-				(SELECT 'extra', * FROM (TABLE public.surface EXCEPT ALL TABLE public.made) e)) d)
+				(SELECT 'missing', * FROM (TABLE public.made EXCEPT ALL TABLE updated) m) UNION ALL
+				(SELECT 'extra', * FROM (TABLE updated EXCEPT ALL TABLE public.made) e)) d)
 		FROM pg_available_extensions WHERE name = 'pg_quorum';
 		DROP EXTENSION pg_quorum;
 		COMMIT;
