@@ -26,7 +26,6 @@ static void (*const tick_functions[]) (const QuorumView *view) = {
 	pgq_rolling_check_fallback_and_launch_worker,
 	pgq_prewarm_launch_wal_logger_if_due,
 	pgq_log_running_xacts_once_per_term,
-	pgq_log_cluster_health_if_changed,
 };
 
 /* The features' contributions to quorum.check(), by topic. */
@@ -260,26 +259,6 @@ pgq_features_member_is_restarting(const char *name)
 
 	pgq_rolling_restart_copy_status(&plan);
 	return strcmp(plan.member, name) == 0;
-}
-
-/*
- * Set *reason to the health problem that this server reports to the other members, which may be
- * empty.  Called in the quorum worker.
- */
-void
-pgq_features_describe_health(bool is_primary, QuorumReason *reason)
-{
-	*reason = *pgq_health_get_problem_for_peers(is_primary);
-}
-
-/*
- * Copy the current view, and classify the health of the cluster by it.  Returns false, and changes
- * neither, if this server is not an active member.  Called in a backend.
- */
-bool
-pgq_features_classify_health(QuorumView *view, PgqHealthReport *report)
-{
-	return pgq_monitor_classify_health(view, report);
 }
 
 /*

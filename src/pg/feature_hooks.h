@@ -15,7 +15,6 @@
 #include "check/check.h"
 #include "core/quorum_types.h"
 #include "net/transport.h"
-#include "problems/classify.h"
 
 extern void pgq_features_tick(const QuorumView *view);
 
@@ -32,7 +31,6 @@ extern void pgq_features_prepare_switchover(const char *successor, uint64 deadli
 
 extern void pgq_features_ensure_http_server(void);
 
-extern bool pgq_features_classify_health(QuorumView *view, PgqHealthReport *report);
 extern void pgq_features_on_finding(const char *message, const char *format);
 
 extern void pgq_features_validate_broadcast(const char *payload);
@@ -56,7 +54,5 @@ extern int64 pgq_features_delayed_data_age_us(void);
 
 extern bool pgq_features_rolling_restart_is_active(void);
 extern bool pgq_features_member_is_restarting(const char *name);
-
-extern void pgq_features_describe_health(bool is_primary, QuorumReason *reason);
 
 #endif							/* PGQ_FEATURE_HOOKS_H */

@@ -13,8 +13,8 @@ export LC_ALL
 # layer is a folder below src, or a single file that does not belong to the layer of its folder.
 library='core problems http net shared
 	pg/base pg/credentials pg/state pg/preflight pg/wal pg/walarchive pg/health pg/datadir pg/redo pg/boot pg/rejoin
-	pg/slotsync pg/walsender pg/stream pg/retention pg/maintenance pg/auth pg/commit pg/worker
-	pg/sql pg/check pg/broadcast
+	pg/slotsync pg/walsender pg/stream pg/retention pg/maintenance pg/auth pg/commit
+	pg/sql pg/worker pg/check pg/broadcast
 	features/settings features/rolling_restart features/consistency features/delayed_standby
 	features/app_lease features/sites features/drill features/monitor
 	features/prewarm features/proxy

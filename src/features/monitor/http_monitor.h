@@ -1,6 +1,6 @@
 /*
  * http_monitor.h
- *	  HTTP monitoring endpoint of a member, and logging of the cluster's health.
+ *	  HTTP monitoring endpoint of a member.
  */
 #ifndef PGQ_HTTP_MONITOR_H
 #define PGQ_HTTP_MONITOR_H
@@ -74,15 +74,5 @@ extern pid_t pgq_http_process_start(const char *addresses, const PgqHttpShared *
 /* ---- status_snapshot.c ---------------------------------------------------------- */
 
 extern void pgq_monitor_take_snapshot(HttpSnapshot *snapshot, HttpSnapshotLevel level);
-
-extern void pgq_monitor_collect_member_stats(HttpSnapshot *snapshot);
-
-extern bool pgq_monitor_classify_health(QuorumView *view, PgqHealthReport *report);
-
-/* ---- health_log.c ------------------------------------------------------------ */
-
-extern void pgq_log_cluster_health_if_changed(const QuorumView *view);
-
-extern const QuorumReason *pgq_health_get_problem_for_peers(bool is_primary);
 
 #endif							/* PGQ_HTTP_MONITOR_H */

@@ -29,7 +29,6 @@
 #include "wal/wal_space_thresholds.h"
 #include "walarchive/walarchive.h"
 #include "walsender/sync_standby_names.h"
-#include "worker/worker.h"
 
 #define MEGABYTES(bytes)	((unsigned int) ((bytes) / (1024 * 1024) + 1))	/* rounded up */
 

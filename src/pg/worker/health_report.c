@@ -19,7 +19,6 @@
 #include "commit/ledger.h"
 #include "commit/pages_ahead.h"
 #include "core/quorum_members.h"
-#include "feature_hooks.h"
 #include "health/health.h"
 #include "net/transport_peers.h"
 #include "wal/block_wal_writes.h"
@@ -393,5 +392,5 @@ pgq_add_health_problems_to_facts(QuorumFacts *facts)
 		EnableHotStandby && !HotStandbyActive())
 		pgq_reason_set(&facts->reason, PGQ_PROBLEM_STARTING, PGQ_STARTING_TEXT);
 	if (facts->reason.text[0] == '\0')
-		pgq_features_describe_health(facts->phase == QUORUM_PHASE_PRIMARY, &facts->reason);
+		facts->reason = *pgq_health_get_problem_for_peers(facts->phase == QUORUM_PHASE_PRIMARY);
 }

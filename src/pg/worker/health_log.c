@@ -21,9 +21,9 @@
 #include "commit/commit_gate_and_lease.h"
 #include "core/quorum_members.h"
 #include "core/quorum_words.h"
-#include "http/http.h"
-#include "http_monitor.h"
+#include "sql/cluster_status.h"
 #include "sql/sql.h"
+#include "worker.h"
 
 #define STABLE_PERIOD_US	UINT64CONST(10000000)
 #define RECORDED_PERIOD_US	UINT64CONST(5000000)	/* the same for quorum.history */
@@ -61,7 +61,7 @@ classify_cluster(const QuorumView *view, const QuorumReason *reason, PgqHealthRe
 	snapshot.notice = *reason;
 	quorum_lacks_text(view->outlook.lacks & QUORUM_DEGRADED_SEVERE, snapshot.successor_problems,
 					  sizeof(snapshot.successor_problems));
-	pgq_monitor_collect_member_stats(&snapshot);
+	pgq_cluster_status_collect_members(&snapshot);
 	http_build_health_report(&snapshot, &live, report);
 }
 
