@@ -12,9 +12,6 @@
 #include <locale.h>
 #include <signal.h>
 
-const char *progname;
-char	   *program_path;
-
 typedef struct Subcommand
 {
 	const char *name;
@@ -85,41 +82,6 @@ help(void)
 		   "  4    invalid options or an invalid token\n"
 		   "  5    restart the server, then run the same command again\n"
 		   "  130  interrupted\n", progname);
-}
-
-int
-usage_error(const char *subcommand)
-{
-	if (subcommand != NULL)
-		pg_log_error_hint("Try \"%s %s --help\" for more information.", progname, subcommand);
-	else
-		pg_log_error_hint("Try \"%s --help\" for more information.", progname);
-	return EXIT_USAGE;
-}
-
-int
-refuse_usage(const char *subcommand, const char *message, const char *hint,...)
-{
-	va_list		values;
-
-	va_start(values, hint);
-	pg_log_generic_v(PG_LOG_ERROR, PG_LOG_PRIMARY, message, values);
-	va_end(values);
-	if (hint != NULL)
-		pg_log_error_hint("%s", hint);
-	return usage_error(subcommand);
-}
-
-bool
-interrupted(void)
-{
-	return CancelRequested;
-}
-
-void
-forget_interrupt(void)
-{
-	CancelRequested = false;
 }
 
 /* As Ctrl-C: programs that were started end, and what is half done is removed. */

@@ -173,8 +173,7 @@ objects()
 
 # references <object list>: print "file defining_file symbol" for each symbol that one file of a
 # program takes from another.  Omits the upward calls through which a program serves lower layers:
-# the host interface of src/net (pgq_host_*), quorum_assert_failed(), progname, and the process-wide
-# services of bin/main.c.
+# the host interface of src/net (pgq_host_*), quorum_assert_failed(), and the witness's progname.
 references()
 {
 	cut -d' ' -f1 "$1" | xargs nm -A -g -P | awk '
@@ -184,7 +183,7 @@ references()
 		END {
 			for (i = 1; i <= n; i++)
 				if (symbol[i] in home && symbol[i] !~ /^(quorum_assert_failed|progname)$/ &&
-					!(user[i] ~ /^src\/net\// && symbol[i] ~ /^pgq_host_/) && home[symbol[i]] != "src/bin/main.c")
+					!(user[i] ~ /^src\/net\// && symbol[i] ~ /^pgq_host_/))
 					print user[i], home[symbol[i]], symbol[i]
 		}' "$1" -
 }
