@@ -253,3 +253,29 @@ config_escape(const char *text, const char *special, char escape)
 	}
 	return result;
 }
+
+/* The next name of a list as the server reads it: blanks around it do not count, nor do quotes. */
+char *
+next_name(const char **list)
+{
+	PQExpBuffer name = createPQExpBuffer();
+	bool		quoted = false;
+	const char *c = *list + strspn(*list, " \t\n\r,");
+
+	if (*c == '\0')
+		return NULL;
+	for (; *c != '\0' && (quoted || *c != ','); c++)
+	{
+		if (*c != '"')
+			appendPQExpBufferChar(name, *c);
+		else if (quoted && c[1] == '"')
+			appendPQExpBufferChar(name, *++c);
+		else
+			quoted = !quoted;
+	}
+	/* a quoted name that ends with a blank is none of a library */
+	while (name->len > 0 && isspace((unsigned char) name->data[name->len - 1]))
+		name->data[--name->len] = '\0';
+	*list = c;
+	return name->data;
+}

@@ -18,4 +18,7 @@ extern bool config_hba_rules_equal(const char *one, const char *other);
 
 extern char *config_escape(const char *text, const char *special, char escape);
 
+/* The next name of a list such as shared_preload_libraries; NULL at its end. */
+extern char *next_name(const char **list);
+
 #endif							/* PGQ_CONFIG_SYNTAX_H */

@@ -286,3 +286,32 @@ directory_has_only(const char *directory, bool (*matches) (const char *name))
 	}
 	return true;
 }
+
+/* Return the directory that contains a file. */
+char *
+parent_directory(const char *path)
+{
+	char	   *parent = pg_strdup(path);
+
+	get_parent_directory(parent);
+	return parent;
+}
+
+/* Create the missing directories above a file.  Exits on failure. */
+void
+create_parent_directory(const char *path)
+{
+	char	   *parent = parent_directory(path);
+
+	if (pg_mkdir_p(parent, S_IRWXU) != 0 && errno != EEXIST)
+		pg_fatal("could not create directory \"%s\": %m", parent);
+}
+
+/*
+ * Return the path as the server resolves it: relative to the data directory, unless it is absolute.
+ */
+char *
+resolve_in_directory(const char *directory, const char *path)
+{
+	return is_absolute_path(path) ? pg_strdup(path) : psprintf("%s/%s", directory, path);
+}

@@ -23,4 +23,8 @@ extern void file_write_durably_or_exit(const char *path, const char *text);
 
 extern void file_write_secret(const char *path, const char *text);
 
+extern char *parent_directory(const char *path);
+extern void create_parent_directory(const char *path);
+extern char *resolve_in_directory(const char *directory, const char *path);
+
 #endif							/* PGQ_FILE_IO_H */

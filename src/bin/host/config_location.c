@@ -7,7 +7,6 @@
  */
 #include "local_server_control.h"
 
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/string.h"
@@ -15,29 +14,6 @@
 #include "bin/base/parallel_query.h"
 
 #define RECORDED_OPTIONS_MAX 500
-
-const char *const config_file_settings[CONFIG_FILES] = {"config_file", "hba_file", "ident_file"};
-const char *const config_file_names[CONFIG_FILES] = {"postgresql.conf", "pg_hba.conf", "pg_ident.conf"};
-
-/* Return the directory that contains a file. */
-char *
-parent_directory(const char *path)
-{
-	char	   *parent = pg_strdup(path);
-
-	get_parent_directory(parent);
-	return parent;
-}
-
-/* Create the missing directories above a file.  Exits on failure. */
-void
-create_parent_directory(const char *path)
-{
-	char	   *parent = parent_directory(path);
-
-	if (pg_mkdir_p(parent, S_IRWXU) != 0 && errno != EEXIST)
-		pg_fatal("could not create directory \"%s\": %m", parent);
-}
 
 /*
  * Return the value of a setting for a server that starts in "directory" with the command line in
@@ -122,26 +98,4 @@ server_locate_config(LocalServer *server, PGconn *conn)
 	}
 	if (paths[MAIN_FILE] != NULL)
 		use_files(server, paths);
-}
-
-/*
- * Store the options with which "postgres -D" finds the server's files in "arguments", which needs
- * room for CONFIG_FILES of them.  Returns the same options as words for a shell.
- */
-const char *
-server_config_options(const LocalServer *server, const char **arguments)
-{
-	const char *words = "";
-
-	for (int i = 0; i < CONFIG_FILES; i++)
-	{
-		const char *path = i == MAIN_FILE && server->config_directory != NULL ?
-			server_config_file(server) : server->files[i];
-
-		if (path == NULL)
-			continue;
-		*arguments = psprintf("--%s=%s", config_file_settings[i], path);
-		words = psprintf("%s %s", words, shell_quote_word(*arguments++));
-	}
-	return words;
 }

@@ -2,7 +2,7 @@
  * debian.c
  *	  Servers that pg_createcluster made: configuration in one place, data in another.
  *
- * Not here: how they are started (local.c).
+ * Not here: how they are started (server_control.c).
  */
 #include "local_server_control.h"
 

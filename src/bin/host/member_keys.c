@@ -16,15 +16,6 @@
 #include "shared/cluster_certificates.h"
 
 /*
- * Return the path as the server resolves it: relative to the data directory, unless it is absolute.
- */
-char *
-resolve_in_directory(const char *directory, const char *path)
-{
-	return is_absolute_path(path) ? pg_strdup(path) : psprintf("%s/%s", directory, path);
-}
-
-/*
  * Return true if the connection string allows only TLS, not clear text or GSSAPI encryption.
  */
 bool

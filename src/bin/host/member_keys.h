@@ -9,7 +9,6 @@
 #include "bin/base/token.h"
 #include "shared/key_directory.h"
 
-extern char *resolve_in_directory(const char *directory, const char *path);
 extern bool conninfo_requires_tls(const char *conninfo);
 extern bool conninfo_uses_cluster_root(const char *conninfo);
 

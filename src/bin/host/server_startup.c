@@ -5,6 +5,8 @@
  * Process 1 of many containers reaps no orphans, so a killed postmaster remains a zombie.
  * PostgreSQL takes that zombie for a running server, and refuses to start.
  */
+#include "bin/base/config_syntax.h"
+#include "bin/base/file_io.h"
 #include "server_startup.h"
 
 #include <signal.h>
@@ -13,8 +15,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "member_keys.h"
-#include "setup.h"
 #include "utils/pidfile.h"
 
 #define QUOTED_LINES	12

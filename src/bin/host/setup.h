@@ -47,8 +47,6 @@ extern bool setup_plan(Setup *setup, PGconn *conn, Settings *changes);
 
 extern void setup_write_worker_slots_default(const Setup *setup);
 
-/* The next name of a list such as shared_preload_libraries; NULL at its end. */
-extern char *next_name(const char **list);
 extern bool library_list_has_pg_quorum(const char *list);
 
 /* ALTER SYSTEM; false when the server refuses. */

@@ -14,6 +14,7 @@
 
 #include <sys/stat.h>
 
+#include "bin/base/config_syntax.h"
 #include "shared/local_address.h"
 
 /*

@@ -10,6 +10,7 @@
  * If there is no leader, the takeover is forced with quorum.takeover(), after we have shown the
  * operator the possible data loss and the risk of split brain.
  */
+#include "bin/base/config_syntax.h"
 #include "bin/cluster/admin_function_call.h"
 #include "bin/cluster/best_copy.h"
 #include "bin/host/setup.h"

@@ -10,6 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "bin/base/config_syntax.h"
 #include "bin/base/os_user.h"
 #include "bin/host/declared_secret.h"
 
