@@ -206,30 +206,6 @@ fill_successor_health(const Survey *survey, PgqCluster *cluster)
 /* ---- advice when there is no leader ---- */
 
 /*
- * Return the member's data directory.  If the member does not respond, or we lack the privilege to
- * read the setting, return the placeholder DIRECTORY.
- */
-static const char *
-query_data_directory(const Survey *survey, const Member *member)
-{
-	const char *directory =
-		query_value_if_possible(member->endpoint, "SELECT setting FROM pg_catalog.pg_settings"
-								" WHERE name OPERATOR(pg_catalog.=) 'data_directory'", survey->spec->timeout_ms);
-
-	return directory != NULL ? directory : "DIRECTORY";
-}
-
-/*
- * Return "command" with a -D option for the member's data directory, for a hint that the operator
- * should run it on that host.  The server's owner needs no password there.
- */
-const char *
-survey_format_command_with_datadir(const Survey *survey, const Member *member, const char *command)
-{
-	return psprintf("%s -D %s", command, shell_quote_word(query_data_directory(survey, member)));
-}
-
-/*
  * Return the command to suggest for a problem of the survey, or NULL.  A command line gets the data
  * directory of the member on whose host it must run, or otherwise our own connection options.
  */
