@@ -315,3 +315,16 @@ resolve_in_directory(const char *directory, const char *path)
 {
 	return is_absolute_path(path) ? pg_strdup(path) : psprintf("%s/%s", directory, path);
 }
+
+/*
+ * Recursively delete everything in a directory, but not the directory itself.  A symbolic link is
+ * followed only if the path ends with a slash.
+ */
+void
+remove_directory_contents(const char *directory)
+{
+	struct stat status;
+
+	if (lstat(directory, &status) == 0 && S_ISDIR(status.st_mode))
+		(void) rmtree(directory, false);
+}

@@ -18,6 +18,7 @@ extern char *normalize_text_input(const char *bytes, size_t length, const char *
 extern char *file_read_normalized(const char *path);
 
 extern bool remove_tree(const char *path);
+extern void remove_directory_contents(const char *directory);
 
 extern void file_write_durably_or_exit(const char *path, const char *text);
 

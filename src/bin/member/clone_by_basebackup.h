@@ -12,6 +12,7 @@
 #include "shared/copy_progress.h"
 
 #define TABLESPACES_MAX 64
+#define AUTO_CONF	"postgresql.auto.conf"
 
 /* Turns a line that a package has generated into a comment. */
 #define REPLACED_PREFIX "# replaced by pg_quorum join: "
@@ -72,9 +73,6 @@ typedef struct Clone
 	Settings	extra;			/* settings given with --set */
 } Clone;
 
-extern bool clone_has_join_marker(const Clone *clone);
-
-extern bool clone_is_existing_standby(const Clone *clone);
 extern bool clone_adopt_restored_backup(const Clone *clone, PGconn *leader);
 
 extern bool clone_create_standby_from_base_backup(Clone *clone, const Token *token);
@@ -85,6 +83,14 @@ extern void clone_remove_join_marker(const Clone *clone);
 extern char *leader_settings_sql(void);
 extern bool clone_read_leader_settings(Clone *clone, PGconn *leader);
 extern bool clone_find_unused_files(Clone *clone, PGconn *source);
+
+/* ---- clone_directory.c ---- */
+
+extern char *path_in_data_directory(const Clone *clone, const char *name);
+extern void write_join_marker(const Clone *clone);
+extern char *read_settings_from_marker(const Clone *clone);
+extern bool clone_has_join_marker(const Clone *clone);
+extern bool clone_is_existing_standby(const Clone *clone);
 extern void clone_set_aside_file(const char *path);
 
 /* ---- join_rollback.c ---- */

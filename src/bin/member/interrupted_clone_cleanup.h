@@ -15,6 +15,7 @@ extern bool clone_lock_file_exists(const Clone *clone);
 
 extern void kill_processes_with_file_open(int file);
 
+extern void clone_delete_incomplete_backup(const Clone *clone);
 extern bool clone_kill_and_remove_interrupted_backup(const Clone *clone);
 
 #endif							/* PGQ_INTERRUPTED_CLONE_CLEANUP_H */

@@ -1,6 +1,6 @@
 /*
  * target_directories.h
- *	  Check, map and clear the directories that a base backup will be written to.
+ *	  Check, map and prepare the directories that a base backup will be written to.
  */
 #ifndef PGQ_TARGET_DIRECTORIES_H
 #define PGQ_TARGET_DIRECTORIES_H
@@ -30,10 +30,8 @@ extern bool target_dirs_check_tablespaces_not_in_use(const char *directory);
 
 extern bool target_dirs_check_new_tablespace(const char *directory, uint32 oid, const char *path);
 
-extern void target_dirs_delete_all_contents(const Clone *clone);
 extern bool are_on_different_mounts(const char *one, const char *other);
 
-extern void remove_directory_contents(const char *directory);
 extern bool move_directory_entries(const char *from, const char *to);
 
 #endif							/* PGQ_TARGET_DIRECTORIES_H */
