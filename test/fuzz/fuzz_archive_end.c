@@ -1,14 +1,14 @@
 /*
  * fuzz_archive_end.c
  *	  Fuzz target: parsing of backup_label and pg_waldump output, and expansion of restore_command
- *	  (src/bin/restore: backup_label.c, archive_fetch.c, archive_scan.c).
+ *	  (src/bin/restore: backup_label.c, archive_fetch.c, waldump_batch.c).
  *
  * Users choose the names of backups and restore points.  No name may change how the other fields
  * are parsed.
  */
 #include "../../src/bin/restore/archive_fetch.c"	/* NOLINT(bugprone-suspicious-include) */
-#include "../../src/bin/restore/archive_scan.c"	/* NOLINT(bugprone-suspicious-include) */
 #include "../../src/bin/restore/backup_label.c" /* NOLINT(bugprone-suspicious-include) */
+#include "../../src/bin/restore/waldump_batch.c"	/* NOLINT(bugprone-suspicious-include) */
 
 #include "fuzz.h"
 

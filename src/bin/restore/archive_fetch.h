@@ -64,7 +64,13 @@ extern bool archive_check_reachable(Archive *archive);
 
 extern bool archive_retry_segment(Archive *archive, uint64 segment);
 
-/* ---- archive_scan.c ---- */
+/* ---- waldump_batch.c ---- */
+
+#define NO_SEGMENT			PG_UINT64_MAX
+
+extern bool is_consistent_at(const Archive *archive, uint64 lsn);
+
+extern uint64 run_waldump_on_batch(Archive *archive, uint64 first, uint64 last);
 
 extern bool archive_segments_have_commit(const Archive *archive, uint64 first, uint64 last,
 										 uint64 lsn);
