@@ -37,7 +37,7 @@ typedef struct Uninstall
 	bool		keep_role;		/* plain standbys stream as REPLICATION_ROLE */
 } Uninstall;
 
-/* cmd_uninstall.c */
+/* local_session.c */
 extern PGconn *uninstall_connect_database(const Uninstall *uninstall, const char *database);
 extern const char *uninstall_current_setting(const Uninstall *uninstall, const char *name);
 

@@ -74,12 +74,14 @@ extern bool up_directory_is_moved_member(const Up *up);
 extern bool up_directory_report_foreign(const Up *up);
 extern void up_directory_remove_partial_copy(const Up *up);
 extern void up_directory_prepare_start(const Up *up);
+extern bool up_witness_is_running(const Up *up);
 extern bool up_server_is_running(const Up *up);
 
 /* up_discovery.c */
 extern bool up_responder_start(const Up *up, bool is_empty);
 extern void up_responder_stop(void);
 extern bool up_responder_gave(const Answer *answer);
+extern const char *up_default_conninfo(const Up *up);
 extern Token *up_make_token(const Up *up);
 extern void up_observe(const Up *up, Observation *seen);
 extern void up_observe_leader_briefly(const Up *up, const char *name, Observation *seen);
@@ -93,17 +95,13 @@ extern bool up_create_cluster(const Up *up);
 extern bool up_discard_unfinished_creation(const Up *up);
 
 /* up_settings.c */
-extern const char *up_default_conninfo(const Up *up);
 extern bool up_complete_settings(Up *up);
 extern bool up_try_settings(const Up *up, const Settings *changes, const char *const *dropped);
 extern bool up_apply_declaration(const Up *up, bool *changed);
 extern void up_record_declaration(const Up *up);
 
 /* up_witness.c */
-extern bool up_witness_is_own_file(const char *name);
-extern bool up_witness_is_running(const Up *up);
 extern bool up_witness_configure(const Up *up);
-extern bool up_witness_start(const Up *up);
 extern bool up_witness_join(const Up *up, bool replace);
 
 /* up_process.c */

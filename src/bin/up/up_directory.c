@@ -161,6 +161,30 @@ up_directory_prepare_and_lock(const Up *up)
 }
 
 /*
+ * Return true if a witness that is not a member yet can have a directory entry of this name.
+ */
+static bool
+up_witness_is_own_file(const char *name)
+{
+	return strncmp(name, "witness.", 8) == 0 || strncmp(name, "pg_quorum", 9) == 0;
+}
+
+/*
+ * Return true if the witness of the directory is running.
+ */
+bool
+up_witness_is_running(const Up *up)
+{
+	const char *line = file_read_if_possible(up_path(up, "witness.pid"));
+	const char *name = line != NULL ? file_read_if_possible(psprintf("/proc/%d/comm", atoi(line))) :
+		NULL;
+
+	/* Testing the lock of that file instead could make a starting witness fail to get it. */
+	return name != NULL && strncmp(name, "pg_quorum_witn", 14) == 0 &&
+		access(psprintf("/proc/%d/cwd/witness.pid", atoi(line)), F_OK) == 0;
+}
+
+/*
  * Return true if the server or witness of the directory is running.
  */
 bool

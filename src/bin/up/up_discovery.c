@@ -294,6 +294,18 @@ ask_node(const Up *up, const DeclaredNode *node, Answer *answer)
 }
 
 /*
+ * Return the connection options that "pg_quorum init" chooses for a new cluster.
+ */
+const char *
+up_default_conninfo(const Up *up)
+{
+	Setup		setup = up->setup;
+
+	setup.encrypted = true;
+	return setup_complete_conninfo(&setup, NULL, "");
+}
+
+/*
  * Return the join token that the declaration yields, with which we connect as the members do.  If
  * they present certificates of the user, they do not verify them against the cluster's root, and
  * rely on channel binding (see pg/worker/certificate_verification.c).

@@ -27,18 +27,6 @@
 #define IDLE_MS			20		/* a shorter timeout makes a server unusable */
 
 /*
- * Return the connection options that "pg_quorum init" chooses for a new cluster.
- */
-const char *
-up_default_conninfo(const Up *up)
-{
-	Setup		setup = up->setup;
-
-	setup.encrypted = true;
-	return setup_complete_conninfo(&setup, NULL, "");
-}
-
-/*
  * Check the values of --set, and add what a member needs to a declared shared_preload_libraries and
  * quorum.conninfo.  Logs an error and returns false for a setting that cannot be declared.
  */

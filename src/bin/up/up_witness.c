@@ -1,48 +1,19 @@
 /*
  * up_witness.c
- *	  Configure, start and add the witness of a declared cluster.
+ *	  Configure and add the witness of a declared cluster.
  *
  * The witness adds itself through SQL, for which the command needs the cluster secret.  Only the
  * witness key is stored, so the secret file can be removed from the host afterwards.
  */
 #include "up.h"
 
-#include <fcntl.h>
 #include <signal.h>
 #include <unistd.h>
 
 #include "bin/cluster/member_survey.h"
-#include "bin/host/server_startup.h"
 #include "bin/member/inherit_attributes.h"
 
-#define PACKAGE_DIRECTORY	"/var/lib/pg_quorum"	/* see witness/pg_quorum-witness.service */
-#define PACKAGE_UNIT		"pg_quorum-witness.service"
 #define CHANGE_SECONDS		60
-#define START_MS			10000
-
-/*
- * Return true if a witness that is not a member yet can have a directory entry of this name.
- */
-bool
-up_witness_is_own_file(const char *name)
-{
-	return strncmp(name, "witness.", 8) == 0 || strncmp(name, "pg_quorum", 9) == 0;
-}
-
-/*
- * Return true if the witness of the directory is running.
- */
-bool
-up_witness_is_running(const Up *up)
-{
-	const char *line = file_read_if_possible(up_path(up, "witness.pid"));
-	const char *name = line != NULL ? file_read_if_possible(psprintf("/proc/%d/comm", atoi(line))) :
-		NULL;
-
-	/* Testing the lock of that file instead could make a starting witness fail to get it. */
-	return name != NULL && strncmp(name, "pg_quorum_witn", 14) == 0 &&
-		access(psprintf("/proc/%d/cwd/witness.pid", atoi(line)), F_OK) == 0;
-}
 
 static void
 reload_witness(const Up *up)
@@ -77,52 +48,6 @@ up_witness_configure(const Up *up)
 		return false;
 	reload_witness(up);
 	return true;
-}
-
-/* Start the witness as a daemon that logs to a file. */
-static void
-start_in_background(const Up *up, const char *log)
-{
-	pid_t		pid = fork_tied_child(NULL, SIGTERM);
-	int			fd;
-
-	if (pid != 0)
-	{
-		(void) up_wait_for_child(pid);
-		return;
-	}
-	fd = open(log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-	if (fd < 0 || daemon(1, 0) != 0 || dup2(fd, STDERR_FILENO) < 0)
-		pg_fatal("could not start the witness with log file \"%s\": %m", log);
-	exit(up_exec_server(up));
-}
-
-/*
- * Start the witness through its systemd unit, or else in the background.  Logs an error and returns
- * false on failure.
- */
-bool
-up_witness_start(const Up *up)
-{
-	const char *unit = up->setup.server.unit;
-	StartupLog	log = startup_log_mark(up->setup.server.log != NULL ? up->setup.server.log :
-									   up_path(up, "witness.log"));
-
-	if (unit == NULL && strcmp(up->setup.server.directory, PACKAGE_DIRECTORY) == 0 &&
-		access("/run/systemd/system", F_OK) == 0)
-		unit = PACKAGE_UNIT;
-	if (unit == NULL)
-		start_in_background(up, log.path);
-	else if (!systemd_control_unit("start", unit))
-		return refuse("could not start systemd unit \"%s\"", "Starting the unit of the witness requires root "
-															 "privileges. Run the same command as root.", unit);
-	for (Retry retry = retry_for(START_MS, 10); retry_next(&retry);)
-		if (up_witness_is_running(up))
-			return true;
-	pg_log_error("the witness has not started");
-	startup_log_quote(&log, up->setup.server.directory);
-	pg_log_error_hint("See witness.log in the witness's directory, or the systemd journal.");
-	return false;
 }
 
 static bool

@@ -120,6 +120,16 @@ extern void upgrade_check_server_starts(UpgradeEnv *env, const char *directory, 
 extern bool upgrade_find_new_bindir(UpgradeEnv *env, const char *given);
 extern void upgrade_run_prechecks_with_new_binaries(UpgradeEnv *env);
 
+/* run_new_binaries.c */
+
+/* What a program of the target version has reported. */
+typedef struct CollectedErrors
+{
+	PQExpBuffer text;
+	PQExpBuffer names;			/* names of rejected settings, as an SQL array literal */
+	int			count;
+} CollectedErrors;
+
 /* Query for one row with the properties of the old cluster that the new data directory needs. */
 extern const char initdb_params_sql[];
 extern const char *new_version_initdb(const UpgradeEnv *env, const char *directory);
