@@ -188,7 +188,8 @@ references()
 		}' "$1" -
 }
 
-# cycles <references>: print the references that cross folders and are part of a call cycle.
+# cycles <references>: print the references that are part of a call cycle, if they cross folders or
+# are in src/bin.
 #
 # The nodes of the graph are files.  The functions of feature_hooks.c, however, are unrelated to
 # each other, so each of its functions and tables is a node of its own.
@@ -230,7 +231,8 @@ for my $start (keys %uses)
 for my $from (sort keys %uses)
 {
 	print "$from uses $_: $uses{$from}{$_}\n"
-	  for grep { $reachable{$_}{$from} && s{[^/]*$}{}r ne $from =~ s{[^/]*$}{}r } sort keys %{ $uses{$from} };
+	  for grep { $reachable{$_}{$from} && (m{^src/bin/} || s{[^/]*$}{}r ne $from =~ s{[^/]*$}{}r) }
+	  sort keys %{ $uses{$from} };
 }
 EOF
 }
@@ -245,7 +247,7 @@ check_program()
 	check "$1: no file uses a symbol of a later layer" \
 		"$(test -s "$work/$1.references" || echo 'nm found no symbols'
 		grep -v '^src/pg/[^ ]* src/pg/feature_hooks\.c ' "$work/$1.references" | against_order "$2")"
-	check "$1: no call cycle crosses folders" "$(cycles "$work/$1.references" 2>&1)"
+	check "$1: no call cycle crosses folders or lies in src/bin" "$(cycles "$work/$1.references" 2>&1)"
 }
 
 check_program library "$library"
