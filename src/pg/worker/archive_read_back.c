@@ -55,6 +55,8 @@ static struct
 	uint64		fetch_began_at;
 	bool		aborted;		/* the command has hung, or the server shuts down */
 	char		failed_file[MAXFNAMELEN];	/* the test ends at the first failure */
+	TimeLineID	failed_tli;		/* the timeline of failed_file, if there is one */
+	TimeLineID	needed_tli;		/* the oldest timeline whose history file a restore needs */
 }			test;
 
 /* What earlier tests have found.  It is forgotten daily, and when the commands change. */
@@ -70,6 +72,14 @@ static struct
 	char		damaged_segment[MAXFNAMELEN];	/* was downloaded in vain */
 	uint64		damaged_retry_at;
 }			known;
+
+/* The newest history file that could be read.  Unlike the above, this is never forgotten. */
+static struct
+{
+	TimeLineID	tli;
+	bool		is_stray;		/* it appeared after a failure, so this leader may have stored it in
+								 * a wrong place too */
+}			seen_history;
 
 static PgqArchiveReadResult result;
 static uint64 failing_since = 0;	/* 0 if the last test has passed or made progress */
@@ -128,6 +138,7 @@ read_file(const char *name, TimeLineID tli)
 	}
 	(void) unlink(FETCHED_FILE);
 	strlcpy(test.failed_file, valid ? "" : name, sizeof(test.failed_file));
+	test.failed_tli = tli;
 	return valid;
 }
 
@@ -153,69 +164,120 @@ read_segment_once(XLogRecPtr lsn, bool *is_known)
 	return *is_known;
 }
 
+/* Read the history files of the timelines "first" to "last".  Returns false on failure. */
+static bool
+read_history_files(TimeLineID first, TimeLineID last)
+{
+	char		name[MAXFNAMELEN];
+
+	for (TimeLineID tli = first; tli <= last; tli++)
+	{
+		TLHistoryFileName(name, tli);
+		if (!read_file(name, tli))
+		{
+			if (known.history_missing_since == 0)
+				known.history_missing_since = test.fetch_began_at;
+			return false;
+		}
+	}
+	return true;
+}
+
+/*
+ * Read the first segment of the last backup and the segment that contains "newest", unless they are
+ * known, and then the history files.  Returns false on failure.  A backup does not count if it is
+ * so old that it may have expired.
+ *
+ * A full test reads all history files that a restore needs.  Every test reads the current one,
+ * which proves access even if no restore needs it.
+ */
+static bool
+read_segments_and_history(const PgqArchiveProgress *archived, XLogRecPtr newest, bool is_full)
+{
+	int64		age = pgq_last_backup_age(archived->backup);
+	XLogRecPtr	backup = age >= 0 && age <= pgq_backup_max_age ? archived->backup.lsn : 0;
+	XLogRecPtr	from = backup != InvalidXLogRecPtr ? backup : newest;
+	TimeLineID	current = archived->settled_tli;
+
+	test.needed_tli = (from != 0 ? pgq_timeline_of(&test.history, from + 1) : current) + 1;
+	return read_segment_once(backup < archived->lsn ? backup : 0, &known.has_backup_segment) &&
+		read_segment_once(newest, &known.has_newest_segment) &&
+		read_history_files(is_full ? Min(test.needed_tli, current) : current, current);
+}
+
+/* Return true if the test has failed because a history file is missing or wrong. */
+static bool
+lacks_history_file(void)
+{
+	return !test.aborted && IsTLHistoryFileName(test.failed_file);
+}
+
+/* Record that the history files up to that of timeline "current" could be read. */
+static void
+record_history_found(TimeLineID current)
+{
+	if (seen_history.tli != current)
+		seen_history.is_stray = result.state == PGQ_ARCHIVE_UNREADABLE || known.doubted_segments;
+	seen_history.tli = current;
+	known.history_missing_since = 0;
+	known.doubted_segments = known.has_resent_history = false;
+}
+
+/*
+ * On the leader, archive the missing history file again, once.  That waits until the segments have
+ * shown that this is the right archive, unless we have never archived the current file, as on
+ * timeline 1.
+ */
+static void
+resend_history_once(TimeLineID current)
+{
+	if (known.has_resent_history)
+		return;
+	if (!known.doubted_segments &&
+		(test.failed_tli != current ||
+		 pgq_archive_get_file_status(test.failed_file) != PGQ_ARCHIVE_STATUS_NONE))
+		return;
+	known.has_resent_history = true;
+	pgq_archive_watch_resend_history_files(test.failed_tli);
+	if (result.state != PGQ_ARCHIVE_UNREADABLE)
+		failing_since = pgq_now_mono();
+}
+
 /*
  * Return true if this is the right archive, and it has the history files that a restore needs.
- * "newest" lies in the newest segment that was read back, or is invalid.  A backup does not count
- * if it is so old that it may have expired.
+ * "newest" lies in the newest segment that was read back, or is invalid.
  *
- * The current history file proves access even if no restore needs it, and may then have expired.
- * If a history file stays missing although the segments can be read, the leader archives it again,
- * once, and a standby reports only a needed one.  The leader does not wait if it has never archived
- * the current file, as on timeline 1.
+ * A history file may have expired, or we may have lost the archive.  If the file stays missing, we
+ * therefore read the segments again, once.  If they are there, the leader archives the file again,
+ * and a standby reports it only if a restore needs it.
  */
 static bool
 read_known_files(const PgqArchiveProgress *archived, XLogRecPtr newest, bool is_leader,
 				 bool is_full)
 {
-	static TimeLineID seen_tli = 0;	/* the newest history file that could be read */
-	static bool is_stray = false;	/* this leader may have stored it in a wrong place too */
-	int64		age = pgq_last_backup_age(archived->backup);
-	XLogRecPtr	backup = age >= 0 && age <= pgq_backup_max_age ? archived->backup.lsn : 0;
-	XLogRecPtr	from = backup != InvalidXLogRecPtr ? backup : newest;
-	TimeLineID	current = archived->settled_tli;
-	TimeLineID	needed = (from != 0 ? pgq_timeline_of(&test.history, from + 1) : current) + 1;
-	TimeLineID	tli = is_full ? Min(needed, current) : current;
-	char		name[MAXFNAMELEN];
+	bool		found;
 
-	if (is_leader && is_stray && failing_since == 0 && archived->unread_lsn < archived->lsn)
+	/* A stray history file does not prove the archive before we accept new segments from it. */
+	if (is_leader && seen_history.is_stray && failing_since == 0 &&
+		archived->unread_lsn < archived->lsn)
 		known.has_newest_segment = false;
-	if (!read_segment_once(backup < archived->lsn ? backup : 0, &known.has_backup_segment) ||
-		!read_segment_once(newest, &known.has_newest_segment))
-		return false;
-	do
-		TLHistoryFileName(name, tli);
-	while (read_file(name, tli) && ++tli <= current);
-	if (tli > current)
-	{
-		if (seen_tli != current)
-			is_stray = result.state == PGQ_ARCHIVE_UNREADABLE || known.doubted_segments;
-		seen_tli = current;
-		known.history_missing_since = 0;
-		known.doubted_segments = known.has_resent_history = false;
-		return true;
-	}
-	if (known.history_missing_since == 0)
-		known.history_missing_since = test.fetch_began_at;
-	if (test.aborted)
-		return false;
-	if (!known.doubted_segments && pgq_now_mono() >= known.history_missing_since + LASTING_US)
+
+	found = read_segments_and_history(archived, newest, is_full);
+	if (lacks_history_file() && !known.doubted_segments &&
+		pgq_now_mono() >= known.history_missing_since + LASTING_US)
 	{
 		known.doubted_segments = true;
 		known.has_backup_segment = known.has_newest_segment = false;
-		return read_known_files(archived, newest, is_leader, is_full);
+		found = read_segments_and_history(archived, newest, is_full);
 	}
-	if (!is_leader && known.doubted_segments && tli < needed)
+
+	if (found)
+		record_history_found(archived->settled_tli);
+	else if (lacks_history_file() && is_leader)
+		resend_history_once(archived->settled_tli);
+	else if (lacks_history_file() && known.doubted_segments && test.failed_tli < test.needed_tli)
 		test.failed_file[0] = '\0';
-	if (is_leader && !known.has_resent_history &&
-		(known.doubted_segments ||
-		 (tli == current && pgq_archive_get_file_status(name) == PGQ_ARCHIVE_STATUS_NONE)))
-	{
-		known.has_resent_history = true;
-		pgq_archive_watch_resend_history_files(tli);
-		if (result.state != PGQ_ARCHIVE_UNREADABLE)
-			failing_since = pgq_now_mono();
-	}
-	return false;
+	return found;
 }
 
 /*
