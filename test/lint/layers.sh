@@ -14,7 +14,7 @@ export LC_ALL
 library='core problems http net shared
 	pg/base pg/credentials pg/state pg/preflight pg/wal pg/walarchive pg/health pg/datadir pg/redo pg/boot pg/rejoin
 	pg/slotsync pg/walsender pg/stream pg/retention pg/maintenance pg/auth pg/commit
-	pg/sql pg/worker pg/check pg/broadcast
+	pg/archive_watch pg/sql pg/worker pg/check pg/broadcast
 	features/settings features/rolling_restart features/consistency features/delayed_standby
 	features/app_lease features/sites features/drill features/monitor
 	features/prewarm features/proxy

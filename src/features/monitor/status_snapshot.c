@@ -15,6 +15,7 @@
 #include "access/xlog.h"
 #include "pgstat.h"
 
+#include "archive_watch/archive_watch.h"
 #include "base/guc.h"
 #include "base/history.h"
 #include "features/settings/settings.h"
@@ -22,7 +23,6 @@
 #include "http_monitor.h"
 #include "sql/cluster_status.h"
 #include "walarchive/walarchive.h"
-#include "worker/worker.h"
 
 #define HISTORY_FILE	"pg_quorum/history"
 

@@ -17,6 +17,7 @@
 #include "storage/spin.h"
 #include "utils/timestamp.h"
 
+#include "archive_watch/archive_watch.h"
 #include "base/compat.h"
 #include "base/guc.h"
 #include "base/slot_name.h"
@@ -26,7 +27,6 @@
 #include "slotsync/slotsync.h"
 #include "wal/wal_space_thresholds.h"
 #include "walarchive/walarchive.h"
-#include "worker/worker.h"
 
 #define MAX_UNARCHIVED_AGE_S	3600
 #define RETRY_WAIT_US			UINT64CONST(5000000)

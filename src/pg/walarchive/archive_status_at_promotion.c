@@ -13,7 +13,7 @@
  * segment.
  *
  * History files, including the new timeline's, are not marked here.  They are archived once the new
- * leader is serving (see worker/archive_progress_reporter.c).
+ * leader is serving (see archive_watch/archive_progress_reporter.c).
  */
 #include "postgres.h"
 

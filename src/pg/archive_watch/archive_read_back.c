@@ -28,13 +28,13 @@
 #include "postmaster/interrupt.h"
 #include "storage/fd.h"
 
+#include "archive_watch.h"
 #include "base/guc.h"
 #include "core/quorum_lag.h"
 #include "core/quorum_members.h"
 #include "wal/wal_space_thresholds.h"
 #include "wal/walfiles.h"
 #include "walarchive/walarchive.h"
-#include "worker.h"
 
 #define FETCHED_FILE	PGQ_WALFILES_TEMP ".read_back"
 #define OLDEST_NEEDED	"000000000000000000000000"	/* for %r: the command may remove no file */

@@ -17,12 +17,12 @@
 #include "tcop/tcopprot.h"
 #include "utils/timestamp.h"
 
+#include "archive_watch.h"
 #include "base/guc.h"
 #include "base/libpq_backend.h"
 #include "base/server_layout.h"
 #include "maintenance/blocking_tasks_and_probes.h"
 #include "walarchive/walarchive.h"
-#include "worker.h"
 
 #define ANNOUNCEMENT			"pg_quorum backup %X/%X"	/* an application name, with the LSN */
 #define ANNOUNCE_INTERVAL_US	(60 * UINT64CONST(1000000))

@@ -42,7 +42,7 @@
 #include "storage/latch.h"
 #include "utils/guc.h"
 
-#include "worker.h"
+#include "archive_watch.h"
 
 #define STATUS_DIR		XLOGDIR "/archive_status"
 #define PARTIAL_TEMP_FILE	PGQ_WALFILES_TEMP ".last_segment"
