@@ -1,8 +1,8 @@
 #!/bin/sh
 # production.sh
-#	Runs the commands of docs/production.md as root, on hosts that boot systemd: after the leader is killed,
-#	its successor must take the scheduled backup, which is then restored.  Finally replaces that cluster and a member
-#	as in docs/pitr.md and docs/members.md, adapted as production.md describes.
+#	Runs the commands of docs/production.md as root, on hosts that boot systemd: the successor of the
+#	killed leader must take the scheduled backup.  Finally restores that backup and replaces a member, as in
+#	docs/pitr.md and docs/members.md, adapted as production.md describes.
 #
 # usage: production.sh DIRECTORY LAYERS PACKAGES
 set -eu
@@ -56,11 +56,11 @@ block() { test/deploy/pages/block.sh production.md "$1"; }
 install_backups() { on "$1" env DEBIAN_FRONTEND=noninteractive sh -euc "$set_version; $(block 'apt-get install')" </dev/null; }
 data=/var/lib/postgresql/$release/main
 
-# Run the blocks in the order of the page, but keep the test restore for later.
+# Run steps 1 to 6.
 commands=$(block '# ')
 run_blocks "$(printf '%s\n' "$commands" | sed '/stanza-create/,$d')"
 for name in alpha beta gamma; do install_backups $name; done
-run_blocks "$(printf '%s\n' "$commands" | sed -n '/stanza=main check/q; /stanza-create/,$p')"
+run_blocks "$(printf '%s\n' "$commands" | sed -n '/ \/restore$/q; /stanza-create/,$p')"
 first_backup=$(backups)
 on alpha bash -c 'exec 3<>/dev/tcp/10.0.0.2/8008; printf "GET /status HTTP/1.0\r\n\r\n" >&3; grep -c gamma <&3'
 
@@ -69,7 +69,15 @@ wait_until 60 'the cluster is healthy' is_healthy
 killed=$(leader)
 on "$killed" sh -euc "$set_version; $(sed -n 's/.*`\(kill -9 [^`]*\)`.*/\1/p' docs/production.md)"
 wait_until 120 'another member leads' has_another_leader
-on beta env HOME=/root sh -euc "$(block 'while sleep' | sed 's/^done$/break; done/')" | grep '|10\.0\.0\.'
+on beta env HOME=/root sh -euc "$(block 'while sleep' | sed 's/^done$/break; done/')" >"$work/inserted"
+
+# Step 8 begins on the host whose address the loop has printed.
+printed=$(awk -v address="$(cut -d'|' -f2 "$work/inserted")" '$1 == address { print $2 }' "$work/hosts")
+on "$printed" sh -euc "$(block 'stanza=main check')" </dev/null
+run_blocks "$(block '--no-archive')" | tee "$work/restored"
+on gamma test ! -e /restore
+grep -x ' *1' "$work/restored" || fail 'the restored backup lacks the row'
+run_blocks 'gamma# pg_quorum check'
 
 # Let cron run the job every minute, and let its first backup expire the earlier one.
 for name in alpha beta gamma; do
@@ -79,14 +87,9 @@ done
 wait_until 300 'a scheduled backup has replaced the first one' has_only_a_new_backup
 for name in alpha beta gamma; do on $name rm /etc/cron.d/pgbackrest; done
 wait_until 120 'no backup is running' sh -c '! grep -lx pgbackrest /proc/[0-9]*/comm | grep .'
-run_blocks 'alpha# pg_quorum switchover --to=alpha'
-on alpha pg_quorum psql -D "$data" -d shop -c 'INSERT INTO first_write DEFAULT VALUES'
-run_blocks "$(block '--no-archive')" | tee "$work/restored"
-on gamma test ! -e /restore
-grep -x ' *2' "$work/restored" || fail 'the restored backup lacks rows'
-run_blocks 'gamma# pg_quorum check'
 
-# The access rules in /etc/postgresql are newer than the target.
+# The access rules in /etc/postgresql are newer than the target.  The commands of pitr.md are written for alpha.
+run_blocks 'alpha# pg_quorum switchover --to=alpha'
 moment=$(as_postgres "psql -qAt shop -c 'INSERT INTO first_write DEFAULT VALUES' -c 'SELECT now()'")
 on alpha pg_quorum hba add 'host shop mistaken 10.0.0.0/24 trust'
 as_postgres "psql -q shop -c 'DROP TABLE first_write'"
@@ -99,7 +102,7 @@ $(as_root pitr.md 'pg_quorum restore' | sed "s/--from='[^']*'/--command='pgbackr
 $(as_root pitr.md 'pg_quorum join')
 alpha# runuser -u postgres -- pgbackrest --stanza=main --type=full backup
 alpha# pg_quorum check"
-as_postgres "psql -At shop -c 'SELECT count(*) FROM first_write'" | grep -x 3
+as_postgres "psql -At shop -c 'SELECT count(*) FROM first_write'" | grep -x 2
 for name in alpha beta; do
 	on $name su - postgres -c "psql -XAtc 'SELECT user_name FROM pg_hba_file_rules'" >"$work/rules"
 	grep -x '{app}' "$work/rules"
