@@ -511,7 +511,7 @@ sub with_servers
 	if ($ENV{RECORD} && $long && !@only) { open($record, '>', 'test/t/seconds') or die "test/t/seconds: $!\n" }
 	$ENV{TMPDIR} ||= in_memory() ? '/dev/shm' : '/tmp';
 	($workspace, my $root_copy) = QuorumNodes::open_workspace('test', $root // (),
-		grep { -e } qw(sql expected test build/drill/writer control docs src Makefile),
+		grep { -e } qw(sql expected test build/drill/writer control docs src Makefile README.md),
 		upgrade_targets() ? qw(build/next/pg_quorum.so build/released build/older) : ());
 	my $server_bindir = defined $root ? "$root_copy$bindir" : $bindir;
 	chdir $workspace;

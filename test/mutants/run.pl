@@ -118,7 +118,7 @@ if (defined $option{logs})
 	$> != 0 or chown($uid, $gid, $option{logs}) or die "$option{logs}: $!\n";
 	chomp($option{logs} = `cd '$option{logs}' && pwd`);
 }
-my @parts = qw(src test control sql expected docs Makefile);
+my @parts = qw(src test control sql expected docs Makefile README.md);
 my @programs = map { glob "test/t/$_->{words}[0]_*.pl" } grep { $_->{kind} eq 'tap' } @kills;
 my %need = (older => qr{build/older}, released => qr/\blast_release\(/);
 for my $target (sort keys %need)

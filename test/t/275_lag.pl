@@ -2,6 +2,7 @@
 # quorum.lag_interval() on servers outside a cluster.  Test 276 checks the accuracy of the lag within a cluster.
 
 use QuorumTest;
+use FindBin;
 use JSON::PP;
 use QuorumHttp;
 use Time::HiRes qw(time);
@@ -95,13 +96,20 @@ QuorumProcesses::suspend($sender);
 my $primary = PostgreSQL::Test::Cluster->new('primary');
 $primary->init(allows_streaming => 'logical');
 $primary->start;
-$primary->safe_psql('postgres', 'CREATE EXTENSION pg_quorum; CREATE TABLE t (id int)');
+$primary->safe_psql('postgres', 'CREATE TABLE t (id int)');
 $primary->backup('base');
 my ($standby, $cascaded) = map { PostgreSQL::Test::Cluster->new($_) } qw(standby cascaded);
 $standby->init_from_backup($primary, 'base', has_streaming => 1);
 $cascaded->init_from_backup($primary, 'base');
 $cascaded->enable_streaming($standby);
 $_->start for $standby, $cascaded;
+
+my $readme = `cd '$FindBin::RealBin/../..' && sh test/deploy/pages/block.sh README.md 'CREATE EXTENSION' sql`;
+$primary->wait_for_catchup($standby);
+like(
+	$primary->safe_psql('postgres', $readme),
+	qr/\Astandby\|streaming\|\d+\|[\d:.]*\n\d+\z/,
+	'the queries of the README show the lag on a plain primary');
 
 # Commit a row, and return when it is at least $seconds old.
 sub commit_and_age

@@ -47,7 +47,7 @@ block README.md 'sudo make test' | sed 's/$/ ONLY="sql 010"/' | as_reader
 reached 'some of the tests'
 
 # The sandbox's shell reads the query from its standard input.
-block README.md 'quorum.lag()' >/tmp/lag
+block README.md 'FROM quorum.members' >/tmp/lag
 { block README.md 'sudo make install'; block README.md 'pg_quorum sandbox' | sed 's,$, </tmp/lag,'; } | as_reader
 test -z "$(find $clone ! -user reader)"
 reached 'a sandbox'
