@@ -282,7 +282,7 @@ sub failed_assertion
 # pg_regress: "test x ... ok" until 15, "ok 1 - x" since 16.
 sub regress
 {
-	my ($name, $server_log, @command) = @_;
+	my ($name, $server_logs, @command) = @_;
 	my ($ok, $bad) = (0, 0);
 	my $begin = time();
 	my ($status, $text) = QuorumNodes::run(@command);
@@ -299,7 +299,7 @@ sub regress
 		my @diffs = QuorumNodes::read_lines("$workspace/regression.diffs");
 		splice @diffs, 300 if @diffs > 300;
 		print "   --- regression.diffs\n", map { "   | $_\n" } @diffs;
-		show_end($server_log, 60);
+		show_end($_, 60) for glob $server_logs;
 	}
 	printf "%s - %s: %d passed%s (%.0f s)\n", $bad ? 'not ok' : 'ok', $name, $ok, $bad ? ", $bad failed" : '', time() - $begin;
 	return count($name, $ok, $bad);
@@ -622,9 +622,35 @@ sub sql_tests
 	});
 	on_sql_servers('sql', { bindir => $server_bindir, count => 1, settings => join("\n", QuorumNodes::read_lines('test/regress.conf')) }, sub {
 		my (undef, $server) = @_;
-		return regress('all SQL tests on a server that becomes a member', $server->{log}, @installcheck, "REGRESS=@sql");
+		return regress('SQL tests on a server that becomes a member', $server->{log}, @installcheck, 'REGRESS=' . join ' ', grep { !/^tour_/ } @sql);
 	});
+	sql_tour($server_bindir, @installcheck, 'REGRESS=' . join ' ', grep { /^tour_/ } @sql);
 	return;
+}
+
+# Runs @installcheck in a sandbox.  The long lease keeps a busy machine from causing a failover that the tests do not expect.
+sub sql_tour
+{
+	my ($server_bindir, @installcheck) = @_;
+	my @sandbox = ("$server_bindir/pg_quorum", qw(sandbox --set=quorum.lease_duration=30s --set=quorum.heartbeat_interval=100ms --));
+	my $script = 'PGCONNECT_TIMEOUT=120 "$@"; status=$?; '
+	  . 'for name in alpha beta gamma; do cp "$PG_QUORUM_SANDBOX/$name/server.log" tour/$name.log; done; exit $status';
+
+	mkdir "$workspace/tour";
+	regress('SQL tour of a cluster of three', "$workspace/tour/*.log", @sandbox, 'sh', '-c', $script, 'sh', @installcheck,
+		'REGRESS_OPTS=--use-existing --dbname=sandbox');
+	check_sql_logs('tour');
+	return;
+}
+
+# Counts the failed assertions in these logs or directories of the workspace, and returns their number.
+sub check_sql_logs
+{
+	my (@names) = @_;
+	my @lines = map { failed_assertion($_) } @names;
+
+	print "not ok - $_\n" for @lines;
+	return count('the log of the SQL tests', 0, scalar @lines);
 }
 
 # Starts the first of new servers.  $work gets them, and returns the number of failures; their files are then kept.
@@ -641,11 +667,7 @@ sub on_sql_servers
 		print $@;
 		$bad = count("the servers of the SQL tests ($name)", 0, 1);
 	}
-	for my $line (map { failed_assertion($_->{log} =~ s{.*/}{}r) } $servers->nodes)
-	{
-		print "not ok - $line\n";
-		$bad = count('the log of the SQL tests', 0, 1);
-	}
+	$bad += check_sql_logs(map { $_->{log} =~ s{.*/}{}r } $servers->nodes);
 	$servers->destroy if !$bad;
 	return;
 }

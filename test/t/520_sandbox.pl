@@ -41,7 +41,6 @@ sub wait_for_health
 	return like_eventually(sub { ($sandbox->run('pg_quorum', 'status'))[1] }, qr/^ healthy(?:.* streams ){2}/s, $name);
 }
 
-is($sandbox->sql('SELECT count(*) FROM quorum.members WHERE electable'), 3, 'psql reaches a cluster of three');
 is($sandbox->{env}{PGDATA}, undef, 'no variable leads to another server');
 is(join('', grep { /^PG(?:LOCALE|SYSCONF)DIR$/ } keys %{ $sandbox->{env} }), '', "the command's own are not passed on");
 like($url, qr{^postgresql://[^@]+@[\d.]+:$sandbox->{env}{PGPORT}/sandbox$}, 'DATABASE_URL has one host and one port');
