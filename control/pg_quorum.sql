@@ -990,6 +990,50 @@ COMMENT ON COLUMN quorum.restarts.asked_by IS 'Role that requested the rolling r
 REVOKE ALL ON quorum.restarts FROM PUBLIC;
 GRANT SELECT ON quorum.restarts TO pg_monitor;
 
+-- ---- functions for settings, access rules and restarts ------------------------------------------
+
+CREATE FUNCTION quorum.settings_set(name text, value text, member text DEFAULT NULL) RETURNS void
+LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS 'MODULE_PATHNAME', 'pgq_settings_set';
+COMMENT ON FUNCTION quorum.settings_set(text, text, text) IS
+	'Internal: changes a cluster-wide setting for "pg_quorum settings"; a NULL value removes the setting, and a NULL '
+	'member means all members';
+REVOKE ALL ON FUNCTION quorum.settings_set(text, text, text) FROM PUBLIC;
+
+CREATE FUNCTION quorum.hba_add(rule text) RETURNS void
+LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS 'MODULE_PATHNAME', 'pgq_hba_add';
+COMMENT ON FUNCTION quorum.hba_add(text) IS 'Internal: adds a cluster-wide access rule for "pg_quorum hba"';
+REVOKE ALL ON FUNCTION quorum.hba_add(text) FROM PUBLIC;
+
+CREATE FUNCTION quorum.hba_remove(rule text) RETURNS void
+LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS 'MODULE_PATHNAME', 'pgq_hba_remove';
+COMMENT ON FUNCTION quorum.hba_remove(text) IS 'Internal: removes a cluster-wide access rule for "pg_quorum hba"';
+REVOKE ALL ON FUNCTION quorum.hba_remove(text) FROM PUBLIC;
+
+CREATE FUNCTION quorum.hba_move(rule text, before text) RETURNS void
+LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS 'MODULE_PATHNAME', 'pgq_hba_move';
+COMMENT ON FUNCTION quorum.hba_move(text, text) IS
+	'Internal: moves a cluster-wide access rule directly before another one, or to the end if that is NULL';
+REVOKE ALL ON FUNCTION quorum.hba_move(text, text) FROM PUBLIC;
+
+CREATE FUNCTION quorum.restart(members text[] DEFAULT NULL, timeout interval DEFAULT '5 minutes')
+RETURNS void
+LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS 'MODULE_PATHNAME', 'pgq_restart';
+COMMENT ON FUNCTION quorum.restart(text[], interval) IS
+	'Internal: starts a rolling restart of these members (NULL: all) for "pg_quorum restart"';
+REVOKE ALL ON FUNCTION quorum.restart(text[], interval) FROM PUBLIC;
+
+CREATE FUNCTION quorum.restart_stop() RETURNS int8
+LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS 'MODULE_PATHNAME', 'pgq_restart_stop';
+COMMENT ON FUNCTION quorum.restart_stop() IS
+	'Internal: stops a rolling restart after the current member, and returns the number of skipped members';
+REVOKE ALL ON FUNCTION quorum.restart_stop() FROM PUBLIC;
+
 -- ---- application locks and watched configuration ------------------------------------------------
 
 CREATE FUNCTION quorum.acquire(
@@ -1213,14 +1257,6 @@ GRANT EXECUTE ON FUNCTION quorum.get_stream_role() TO pg_monitor;
 
 -- ---- internal: cluster-wide settings and access rules -------------------------------------------
 
-CREATE FUNCTION quorum.settings_set(name text, value text, member text DEFAULT NULL) RETURNS void
-LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
-AS 'MODULE_PATHNAME', 'pgq_settings_set';
-COMMENT ON FUNCTION quorum.settings_set(text, text, text) IS
-	'Internal: changes a cluster-wide setting for "pg_quorum settings"; a NULL value removes the setting, and a NULL '
-	'member means all members';
-REVOKE ALL ON FUNCTION quorum.settings_set(text, text, text) FROM PUBLIC;
-
 CREATE FUNCTION quorum.settings_try(names text[], vals text[]) RETURNS void
 LANGUAGE C VOLATILE STRICT PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_settings_try_all';
@@ -1235,25 +1271,6 @@ LANGUAGE C VOLATILE PARALLEL UNSAFE AS 'MODULE_PATHNAME', 'pgq_settings_trial';
 COMMENT ON FUNCTION quorum.settings_trial(text) IS
 	'Internal: applies the leader''s proposed settings and access rules as a test, until this session ends';
 GRANT EXECUTE ON FUNCTION quorum.settings_trial(text) TO PUBLIC;
-
-CREATE FUNCTION quorum.hba_add(rule text) RETURNS void
-LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
-AS 'MODULE_PATHNAME', 'pgq_hba_add';
-COMMENT ON FUNCTION quorum.hba_add(text) IS 'Internal: adds a cluster-wide access rule for "pg_quorum hba"';
-REVOKE ALL ON FUNCTION quorum.hba_add(text) FROM PUBLIC;
-
-CREATE FUNCTION quorum.hba_remove(rule text) RETURNS void
-LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
-AS 'MODULE_PATHNAME', 'pgq_hba_remove';
-COMMENT ON FUNCTION quorum.hba_remove(text) IS 'Internal: removes a cluster-wide access rule for "pg_quorum hba"';
-REVOKE ALL ON FUNCTION quorum.hba_remove(text) FROM PUBLIC;
-
-CREATE FUNCTION quorum.hba_move(rule text, before text) RETURNS void
-LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
-AS 'MODULE_PATHNAME', 'pgq_hba_move';
-COMMENT ON FUNCTION quorum.hba_move(text, text) IS
-	'Internal: moves a cluster-wide access rule directly before another one, or to the end if that is NULL';
-REVOKE ALL ON FUNCTION quorum.hba_move(text, text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.hba_try(rule text) RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
@@ -1272,21 +1289,6 @@ REVOKE ALL ON FUNCTION quorum.get_hidden_hba_rules() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_hidden_hba_rules() TO pg_monitor;
 
 -- ---- internal: rolling restarts -----------------------------------------------------------------
-
-CREATE FUNCTION quorum.restart(members text[] DEFAULT NULL, timeout interval DEFAULT '5 minutes')
-RETURNS void
-LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
-AS 'MODULE_PATHNAME', 'pgq_restart';
-COMMENT ON FUNCTION quorum.restart(text[], interval) IS
-	'Internal: starts a rolling restart of these members (NULL: all) for "pg_quorum restart"';
-REVOKE ALL ON FUNCTION quorum.restart(text[], interval) FROM PUBLIC;
-
-CREATE FUNCTION quorum.restart_stop() RETURNS int8
-LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
-AS 'MODULE_PATHNAME', 'pgq_restart_stop';
-COMMENT ON FUNCTION quorum.restart_stop() IS
-	'Internal: stops a rolling restart after the current member, and returns the number of skipped members';
-REVOKE ALL ON FUNCTION quorum.restart_stop() FROM PUBLIC;
 
 CREATE FUNCTION quorum.get_restart_reason() RETURNS text
 LANGUAGE C VOLATILE PARALLEL RESTRICTED
