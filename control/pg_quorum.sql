@@ -996,27 +996,26 @@ CREATE FUNCTION quorum.settings_set(name text, value text, member text DEFAULT N
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_settings_set';
 COMMENT ON FUNCTION quorum.settings_set(text, text, text) IS
-	'Internal: changes a cluster-wide setting for "pg_quorum settings"; a NULL value removes the setting, and a NULL '
-	'member means all members';
+	'Changes a cluster-wide setting; a NULL value removes the setting, and a NULL member means all members';
 REVOKE ALL ON FUNCTION quorum.settings_set(text, text, text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.hba_add(rule text) RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_hba_add';
-COMMENT ON FUNCTION quorum.hba_add(text) IS 'Internal: adds a cluster-wide access rule for "pg_quorum hba"';
+COMMENT ON FUNCTION quorum.hba_add(text) IS 'Adds a cluster-wide access rule';
 REVOKE ALL ON FUNCTION quorum.hba_add(text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.hba_remove(rule text) RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_hba_remove';
-COMMENT ON FUNCTION quorum.hba_remove(text) IS 'Internal: removes a cluster-wide access rule for "pg_quorum hba"';
+COMMENT ON FUNCTION quorum.hba_remove(text) IS 'Removes a cluster-wide access rule';
 REVOKE ALL ON FUNCTION quorum.hba_remove(text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.hba_move(rule text, before text) RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_hba_move';
 COMMENT ON FUNCTION quorum.hba_move(text, text) IS
-	'Internal: moves a cluster-wide access rule directly before another one, or to the end if that is NULL';
+	'Moves a cluster-wide access rule directly before another one, or to the end if that is NULL';
 REVOKE ALL ON FUNCTION quorum.hba_move(text, text) FROM PUBLIC;
 
 CREATE FUNCTION quorum.restart(members text[] DEFAULT NULL, timeout interval DEFAULT '5 minutes')
@@ -1024,14 +1023,14 @@ RETURNS void
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_restart';
 COMMENT ON FUNCTION quorum.restart(text[], interval) IS
-	'Internal: starts a rolling restart of these members (NULL: all) for "pg_quorum restart"';
+	'Starts a rolling restart of these members (NULL: all except witnesses)';
 REVOKE ALL ON FUNCTION quorum.restart(text[], interval) FROM PUBLIC;
 
 CREATE FUNCTION quorum.restart_stop() RETURNS int8
 LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
 AS 'MODULE_PATHNAME', 'pgq_restart_stop';
 COMMENT ON FUNCTION quorum.restart_stop() IS
-	'Internal: stops a rolling restart after the current member, and returns the number of skipped members';
+	'Stops a rolling restart after the current member, and returns the number of skipped members';
 REVOKE ALL ON FUNCTION quorum.restart_stop() FROM PUBLIC;
 
 -- ---- application locks and watched configuration ------------------------------------------------
