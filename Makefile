@@ -28,13 +28,15 @@ CREATE_SQL = build/pg_quorum--$(BIN_VERSION).sql
 UPDATE_SQL = $(if $(filter $(BIN_VERSION),$(RELEASED_VERSION)),,build/pg_quorum--$(RELEASED_VERSION)--$(BIN_VERSION).sql)
 DEPENDENCIES = -MMD -MP
 OPENSSL_LIBS = -lssl -lcrypto
+# Empty if PostgreSQL was built without zstd.
+ZSTD_LIBS = $(filter -lzstd,$(shell $(PG_CONFIG) --libs))
 
 # The include directory of libpq comes last: its pg_config.h may belong to a newer release.
 PG_CPPFLAGS = $(DEPENDENCIES) -Isrc -Isrc/pg -Ibuild/http -idirafter $(shell $(PG_CONFIG) --includedir) -DPGQ_VERSION='"$(BIN_VERSION)"'
 # A function that an older minor release lacks must fail the build, not the loading of the library.
 PG_CFLAGS = -std=gnu$(C_STANDARD) -Werror=implicit-function-declaration
 # Calls within the library bypass the PLT: some of them are made for every statement.
-SHLIB_LINK += -Wl,-Bsymbolic-functions $(libpq) $(OPENSSL_LIBS) -pthread -ldl
+SHLIB_LINK += -Wl,-Bsymbolic-functions $(libpq) $(OPENSSL_LIBS) $(ZSTD_LIBS) -pthread -ldl
 EXTRA_CLEAN = $(OBJS:.o=.d) build tmp_check tmp_regress results regression.diffs regression.out log
 
 WERROR_CFLAGS = -Wall -Wextra -Wno-unused-parameter -Werror

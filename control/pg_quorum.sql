@@ -542,6 +542,13 @@ COMMENT ON FUNCTION quorum.get_stream(text, text, text) IS
 REVOKE ALL ON FUNCTION quorum.get_stream(text, text, text) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION quorum.get_stream(text, text, text) TO pg_monitor;
 
+CREATE FUNCTION quorum.get_stream_compression(pid int4) RETURNS float8
+LANGUAGE C STRICT VOLATILE PARALLEL RESTRICTED
+AS 'MODULE_PATHNAME', 'pgq_get_stream_compression';
+COMMENT ON FUNCTION quorum.get_stream_compression(int4) IS
+	'Internal: returns the compression ratio of an outgoing stream, to roles that may execute quorum.get_stream()';
+GRANT EXECUTE ON FUNCTION quorum.get_stream_compression(int4) TO PUBLIC;
+
 CREATE FUNCTION quorum.get_upstream(
 	OUT node text, OUT acked_term int8, OUT counted bool, OUT why_not text,
 	OUT replay_lag interval)
@@ -575,7 +582,8 @@ SELECT 'to'::text AS direction,
 	s.why_not,
 	l.slot_name::text AS slot_name,
 	l.wal_status,
-	l.safe_wal_size
+	l.safe_wal_size,
+	quorum.get_stream_compression(r.pid) AS compression_ratio
 FROM pg_catalog.pg_stat_replication r
 	LEFT JOIN pg_catalog.pg_replication_slots l ON l.active_pid OPERATOR(pg_catalog.=) r.pid
 	CROSS JOIN LATERAL
@@ -603,6 +611,7 @@ SELECT 'from',
 	u.counted,
 	u.why_not,
 	w.slot_name,
+	NULL,
 	NULL,
 	NULL
 FROM quorum.get_upstream() u
@@ -644,6 +653,9 @@ COMMENT ON COLUMN quorum.replication.wal_status IS
 COMMENT ON COLUMN quorum.replication.safe_wal_size IS
 	'Amount of WAL that can be written before the slot may be lost, in bytes; NULL without a limit or slot, or for '
 	'the incoming stream';
+COMMENT ON COLUMN quorum.replication.compression_ratio IS
+	'Bytes of WAL for each byte sent on this connection; NULL if the standby cannot decompress, or for the incoming '
+	'stream';
 REVOKE ALL ON quorum.replication FROM PUBLIC;
 GRANT SELECT ON quorum.replication TO pg_monitor;
 

@@ -43,6 +43,8 @@ build/flags: FORCE
 	@printf '%s\n' '#include <openssl/ssl.h>' '#if OPENSSL_VERSION_NUMBER < 0x10101000L || defined(LIBRESSL_VERSION_NUMBER)' '#error' '#endif' | \
 		$(CC) $(filter-out $(DEPENDENCIES),$(CPPFLAGS)) -E - >/dev/null 2>&1 || \
 		{ echo "pg_quorum requires the headers of OpenSSL 1.1.1 or later, not LibreSSL: install libssl-dev or openssl-devel (sudo test/install-deps.sh)" >&2; exit 1; }
+	@[ -z '$(ZSTD_LIBS)' ] || $(CC) $(filter-out $(DEPENDENCIES),$(CPPFLAGS)) -include zstd.h -E - </dev/null >/dev/null 2>&1 || \
+		{ echo "pg_quorum requires the headers of zstd, because PostgreSQL was built with it: install libzstd-dev or libzstd-devel (sudo test/install-deps.sh)" >&2; exit 1; }
 	@printf '%s\n' '#include <features.h>' '#if !__GLIBC_PREREQ(2, 28)' '#error' '#endif' | $(CC) -E - >/dev/null 2>&1 || \
 		{ echo "pg_quorum requires Linux with glibc 2.28 or later; musl (Alpine) is not supported" >&2; exit 1; }
 	@mkdir -p build

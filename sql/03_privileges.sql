@@ -31,6 +31,7 @@ SELECT quorum.lag_interval() IS NULL OR true AS ok;
 SELECT quorum.lag_interval('n1');
 -- The functions behind the views tell no more than the views.
 SELECT * FROM quorum.get_status_columns() AS s (node_name text);
+SELECT quorum.get_stream_compression(1);
 SELECT * FROM quorum.get_member_columns() AS m (name text);
 SELECT * FROM quorum.get_learners();
 RESET ROLE;

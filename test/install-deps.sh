@@ -31,6 +31,10 @@ have_headers() { echo "#include <$1>" | gcc -E - >/dev/null 2>&1; }
 have_tool gcc && have_tool nm || need gcc
 have_tool gcc && have_headers stdio.h || need libc6-dev
 have_tool gcc && have_headers openssl/ssl.h || need libssl-dev
+# A PostgreSQL that is yet to be installed is a package, and those are built with zstd.
+if [ -z "$version" ] || [ ! -e "$pgxs" ] || "$pg_config" --libs | grep -q -e -lzstd; then
+	have_tool gcc && have_headers zstd.h || need libzstd-dev
+fi
 have_tool perl && have_tool prove && have_perl TAP::Parser && have_perl FindBin && have_perl JSON::PP || need perl
 have_tool perl && have_perl IPC::Run || need libipc-run-perl
 [ -n "$version" ] && [ -e "$pgxs" ] && [ -e "$("$pg_config" --includedir-server)/postgres.h" ] || need server-dev
@@ -208,6 +212,7 @@ name_for_other_system()
 	case $1 in
 		libc6-dev) set -- glibc-devel 'the headers of glibc (musl is not supported)' ;;
 		libssl-dev) set -- openssl-devel 'the headers of OpenSSL' ;;
+		libzstd-dev) set -- libzstd-devel 'the headers of zstd' ;;
 		perl) set -- perl-core 'Perl with its core modules' ;;
 		libipc-run-perl) set -- perl-IPC-Run 'the Perl module IPC::Run' ;;
 		server) set -- "$rpm-server $rpm-contrib" "PostgreSQL ${version:-15 or later}, with pgbench and the contrib modules" ;;

@@ -32,7 +32,7 @@ WORKDIR /build
 
 # The server's headers are only unpacked: their package depends on Clang, which the build does not use.
 RUN apt-get update && \
-    apt-get install -y --no-install-recommends gcc libc6-dev libkrb5-dev libpq-dev libssl-dev make && \
+    apt-get install -y --no-install-recommends gcc libc6-dev libkrb5-dev libpq-dev libssl-dev libzstd-dev make && \
     apt-get download "postgresql-server-dev-$PG_MAJOR" && \
     dpkg-deb --extract postgresql-server-dev-*.deb /
 COPY Makefile ./

@@ -37,6 +37,7 @@ License:        PostgreSQL
 Source0:        pg_quorum-%{version}.tar.gz
 BuildRequires:  gcc
 BuildRequires:  krb5-devel
+BuildRequires:  libzstd-devel
 BuildRequires:  make
 BuildRequires:  openssl-devel
 BuildRequires:  perl-core

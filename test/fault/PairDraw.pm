@@ -42,6 +42,9 @@ sub new
 		settings => "shared_buffers = 16MB\n");
 	$self->{faults} = PairFaults->new(%$self{qw(cluster workspace shim)});
 	$self->{faults}->host($_)->{bindir} = $self->{released_bindir} for keys %{ $pair->{released} };
+
+	# A compressed copy would end before the other fault could meet it.  The last release lacks the setting.
+	$_->{settings} = 'quorum.stream_compression = off' for grep { !$_->{bindir} } $self->{cluster}->nodes;
 	return $self;
 }
 

@@ -76,6 +76,7 @@ max_prepared_transactions = 50
 log_min_error_statement = log
 quorum.promotion_limit = 30s
 quorum.early_wal = on
+quorum.stream_compression = on
 quorum.rollback_keep_size = 128MB    # the default exceeds the smallest disk
 EOC
 my $began = time();

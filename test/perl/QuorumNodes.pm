@@ -219,6 +219,7 @@ my $tls = 'sslmode=require gssencmode=disable sslcert=/dev/null/none';    # HOME
 # directories; settings (lines for every server); initdb (more options for it); template (a data
 # directory from init_first, which is copied instead of running initdb); sql_version (of the
 # extension's SQL objects).  A node or witness that is given a bindir of its own runs the programs there.
+# A node can have settings of its own, too.
 # Nodes with the same port each need a directory for their socket, in "sockets".
 sub new
 {
@@ -288,6 +289,7 @@ cluster_name = '$node->{name}'
 max_wal_senders = 20
 max_replication_slots = 20
 @{[$self->{settings} // '']}
+@{[$node->{settings} // '']}
 EOC
 	$text .= <<"EOC" if $self->{extension};
 shared_preload_libraries = 'pg_quorum'

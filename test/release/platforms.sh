@@ -108,7 +108,7 @@ install_arm64()
 	mkdir -p "$root/apt/lists/partial" "$root/apt/archives/partial"
 	touch "$root/apt/status"
 	apt_arm64 update
-	apt_arm64 install --download-only --no-install-recommends "postgresql-$major" libpq-dev libssl-dev krb5-multidev
+	apt_arm64 install --download-only --no-install-recommends "postgresql-$major" libpq-dev libssl-dev libzstd-dev krb5-multidev
 	(cd "$root/apt/archives" && apt_arm64 download "postgresql-server-dev-$major" libkrb5-dev &&
 		apt-get -qq -o APT::Sandbox::User=root download qemu-user-static)
 	rm -f "$root"/apt/archives/libc6-dev_*.deb # its linker scripts have absolute paths, and the compiler has its own

@@ -95,9 +95,9 @@ install_packages='
 	fi
 	apt-get update
 	# libssl-dev comes first: experimental may have a newer OpenSSL than its PostgreSQL is linked with.
-	apt-get install -y --no-install-recommends make gcc libc6-dev libssl-dev perl libipc-run-perl nftables iproute2 procps strace curl git ccache postgresql-common
+	apt-get install -y --no-install-recommends make gcc libc6-dev libssl-dev libzstd-dev perl libipc-run-perl nftables iproute2 procps strace curl git ccache postgresql-common
 	case $release in
-		16) apt-get install -y --no-install-recommends bison flex pkgconf libreadline-dev zlib1g-dev liblz4-dev libzstd-dev ;;
+		16) apt-get install -y --no-install-recommends bison flex pkgconf libreadline-dev zlib1g-dev liblz4-dev ;;
 		*) apt-get install -y --no-install-recommends $from "postgresql-$release" "postgresql-server-dev-$release" libpq-dev ;;
 	esac
 	apt-get clean'

@@ -127,6 +127,7 @@ sub fail_over_and_rewind
 }
 
 # Run the scenario on a new cluster, and return the kinds of data that appear in clear text in its traffic.
+# Compression is off, because it would hide clear text from the search.
 sub revealed_by
 {
 	my ($nodes, $secret_file, $password_file, @options) = @_;
@@ -135,7 +136,7 @@ sub revealed_by
 
 	unlink "$recordings/traffic";
 	must('pg_quorum', 'init', '--initdb', place($first), @settings, '--allow=127.0.0.1/32', "--token-file=$token",
-		@options);
+		'--set=quorum.stream_compression=off', @options);
 	ask($first, q{CREATE ROLE app LOGIN; CREATE TABLE t AS SELECT 'row-before-join'::text});
 	must('pg_quorum', 'join', place($_), "--name=member_name_$_", @settings, "\@$token") for @others;
 	ask($first, q{INSERT INTO t VALUES ('streamed-' || 'row')});

@@ -51,9 +51,15 @@ sub build
 	my $code =
 	  qq{#include "postgres.h"\n#undef StaticAssertDecl\n#define StaticAssertDecl(...)\n$text\n#include "base/server_layout.c"\n};
 
-	return QuorumPreload::library('pg_quorum', $code, '-O0', '-w', '-D_GNU_SOURCE', "-I$source", "-I$source/pg",
-		"-I$headers", '-idirafter', $libpq_headers, '-Wl,-Bsymbolic-functions,-S,--no-as-needed',
-		@objects, "-L$libdir", qw(-lpq -lssl -lcrypto)) // die 'could not build the library';
+	return QuorumPreload::library(
+		'pg_quorum', $code,
+		'-O0', '-w',
+		'-D_GNU_SOURCE', "-I$source",
+		"-I$source/pg", "-I$headers",
+		'-idirafter', $libpq_headers,
+		'-Wl,-Bsymbolic-functions,-S,--no-as-needed', @objects,
+		"-L$libdir", qw(-lpq -lssl -lcrypto),
+		check_pg_config('#define USE_ZSTD 1') ? '-lzstd' : ()) // die 'could not build the library';
 }
 
 for my $case (

@@ -58,6 +58,7 @@ extern void pgq_check_replay(PgqReportFinding report, const QuorumView *view);
 
 extern void pgq_check_sync_time(PgqReportFinding report, const QuorumView *view);
 extern void pgq_check_longest_link(PgqReportFinding report, const QuorumView *view);
+extern void pgq_check_link_rate(PgqReportFinding report, const QuorumView *view);
 
 /* ---- check_timeline_history_size.c ------------------------------------------------- */
 

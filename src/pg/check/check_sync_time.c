@@ -1,6 +1,6 @@
 /*
  * check_sync_time.c
- *	  Checks of quorum.check() that the lease is long enough for this server's disk and the links.
+ *	  Checks of quorum.check() that this server's disk and the links are fast enough.
  *
  * Timeouts allow for slow writes and long links (rule D3), but the lease does not, and the quorum
  * worker sends no heartbeat while it waits for the disk.  Runs in the calling backend.
@@ -12,7 +12,9 @@
 #include "base/guc.h"
 #include "check.h"
 #include "core/quorum_members.h"
+#include "stream/slots.h"
 #include "wal/ack_floor.h"
+#include "walsender/compression.h"
 
 /*
  * The lease must last for this many syncs.  The worker's longest wait comes when a member is added:
@@ -82,4 +84,32 @@ pgq_check_longest_link(PgqReportFinding report, const QuorumView *view)
 						DataDir, (int) (round_trip_ms * ADVISED_ROUND_TRIPS / 1000 + 1)),
 			   "a round trip between the leader and %s takes %d ms, which is too long for quorum.lease_duration = %d ms",
 			   voter->member.name, (int) round_trip_ms, pgq_lease_duration);
+}
+
+/* Suggest compression if a commit needs a standby whose link has recently been too slow. */
+void
+pgq_check_link_rate(PgqReportFinding report, const QuorumView *view)
+{
+	const QuorumMemberView *slow = NULL;
+	int			fast_count = 0;
+
+	for (int i = 0; view->role == QUORUM_ROLE_LEADER && i < view->member_count; i++)
+	{
+		const QuorumMemberView *member = &view->members[i];
+		pid_t		walsender = member->in_sync_rule ? pgq_slots_owner(member->member.id) : 0;
+
+		if (pgq_compression_get_stats(walsender).would_help)
+			slow = member;
+		else if (walsender != 0)
+			fast_count++;
+	}
+
+	/* advice: slow-link */
+	if (slow != NULL && fast_count < view->sync.need)
+		report("warning",
+			   "Compression can speed them up, but can also reveal secrets to an attacker who writes rows and watches the link.",
+			   psprintf("If that is acceptable, run \"pg_quorum settings -D %s quorum.stream_compression=on\". "
+						"Otherwise set it to catch_up, which ends this warning.", DataDir),
+			   "the bandwidth of the link to %s has limited commits within the last hour",
+			   slow->member.name);
 }

@@ -20,6 +20,7 @@
 
 #include "access/xlog.h"
 #include "common/file_perm.h"
+#include "utils/guc.h"
 
 #include "base/files.h"
 #include "base/guc.h"
@@ -35,6 +36,11 @@
 
 /* A copy ends when its next segment of WAL finds no room, while files are written beside it. */
 #define FULL_SEGMENTS	2
+
+#define RATE_MIN_KB		32		/* the limits of pg_basebackup --max-rate */
+#define RATE_MAX_KB		(1024 * 1024)
+
+static int	max_rate_kb = 0;
 
 /* What a program has said so far. */
 typedef struct Told
@@ -54,6 +60,17 @@ static bool copy(const PgqSource *source, const char **arguments, int count, boo
 static bool set_modes(void);
 static int	set_mode(const char *path, const struct stat *status, int type, struct FTW *at);
 static void note_line(const char *line, void *arg);
+
+/* Define quorum.clone_max_rate.  Called from _PG_init(), before the GUC prefix is reserved. */
+void
+pgq_clone_define_guc(void)
+{
+	DefineCustomIntVariable("quorum.clone_max_rate",
+							"Sets how much data per second this member copies when it is cloned.",
+							"0 disables the limit. A value below 32kB is treated as 32kB.",
+							&max_rate_kb, 0, 0, RATE_MAX_KB, PGC_SIGHUP, GUC_UNIT_KB, NULL, NULL,
+							NULL);
+}
 
 bool
 pgq_clone_possible(char *why)
@@ -361,7 +378,7 @@ static bool
 clone_member(PgqJournal *journal, const QuorumHardState *hard, const QuorumMember *member,
 			 PgqCloneLinks *linked, char *why)
 {
-	static const char *arguments[PGQ_LINKED_MAX + 17];
+	static const char *arguments[PGQ_LINKED_MAX + 18];
 	PgqSource	source = {0};
 	PgqSourceInfo facts = {.tablespaces = &linked->source_tablespaces};
 	bool		is_leader = member->id == journal->source;
@@ -422,12 +439,14 @@ static bool
 copy(const PgqSource *source, const char **arguments, int count, bool *no_space, char *why)
 {
 	const char *verify[] = {"-q", PGQ_PARKED_DATA, NULL};
+	char		rate[32];
 	const char *fixed[] = {"-D", PGQ_PARKED_DATA, "-X", "stream", "-c", "fast", "-w", "-P", "-N",
-	"-n", "-l", "pg_quorum clone", "-d", source->conninfo.text, NULL};
+	"-n", "-l", "pg_quorum clone", "-d", source->conninfo.text, max_rate_kb > 0 ? rate : NULL, NULL};
 	Told		told = {.why = why};
 	char		path[MAXPGPATH];
 
 	*no_space = false;
+	snprintf(rate, sizeof(rate), "--max-rate=%d", Max(max_rate_kb, RATE_MIN_KB));
 	memcpy(arguments + count, fixed, sizeof(fixed));
 	strlcpy(why, "the copy could not be made", QUORUM_REASON_SIZE);
 	told.program = "pg_basebackup";

@@ -17,6 +17,7 @@
 #include "base/slot_name.h"
 #include "follow_leader.h"
 #include "proof.h"
+#include "shared/compression_offer.h"
 #include "state/database_list_file.h"
 
 /*
@@ -92,17 +93,18 @@ conninfo_for_leader(const char *appname, const char *keyword, const char *value)
 char *
 pgq_conninfo_for_streaming_as_member(const QuorumMember *leader, char **error)
 {
-	char		proof[1 + PGQ_PROOF_SIZE] = " ";
+	char		options[sizeof(PGQ_OFFER_COMPRESSED_WAL) + PGQ_PROOF_SIZE] =
+		PGQ_OFFER_COMPRESSED_WAL " ";
 	char		name[NAMEDATALEN];
 	const char *proof_error;
 
-	if (!pgq_proof_make(leader->id, proof + 1, &proof_error))
+	if (!pgq_proof_make(leader->id, options + strlen(options), &proof_error))
 	{
 		*error = pstrdup(proof_error);
 		return NULL;
 	}
 	pgq_slot_name_for_node(pgq_shared->boot_node_id, name);
-	return finish_conninfo(start_member_conninfo(leader, name), proof, error);
+	return finish_conninfo(start_member_conninfo(leader, name), options, error);
 }
 
 /*

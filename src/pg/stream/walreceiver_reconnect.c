@@ -31,6 +31,7 @@
 #include "stream.h"
 #include "walreceiver_timeouts.h"
 #include "wal/walsync.h"
+#include "walsender/compression.h"
 
 #define LEADER_WAIT_MS			60000	/* after this long, fail and let the startup process
 										 * retry */
@@ -105,6 +106,7 @@ conn_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 	int			length = (real_functions->walrcv_receive) (resolve_connection(conn), buffer,
 														   wait_fd);
 
+	length = pgq_compression_expand(buffer, length);
 	if (length > 0 && pgq_shared->stream.pid == MyProcPid)
 		pgq_early_replay_note_message(pgq_shared->stream.tli, *buffer, length);
 	return length;
