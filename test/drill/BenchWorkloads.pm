@@ -3,7 +3,7 @@
 #
 # A workload is a hash of functions that take a cluster.  "run" is measured, and does the same amount of work on each
 # call.  It may return its own duration in seconds, to exclude a part such as the logins.  "before" and "after" surround
-# each run, and "setup" and "cleanup" all runs.
+# each run, and "setup" and "cleanup" all runs.  "note" returns a text about a run of pg_quorum, for the table.
 package BenchWorkloads;
 
 use strict;
@@ -214,6 +214,13 @@ sub prepare_join
 
 	sql($cluster, 'DROP TABLE pgbench_accounts, pgbench_history') if delete $cluster->{has_pgbench};
 	fill_megabytes($cluster);
+	return write_token($cluster);
+}
+
+sub write_token
+{
+	my ($cluster) = @_;
+
 	return if !$cluster->{extension};
 	QuorumNodes::run_or_die(
 		'sh', '-c',

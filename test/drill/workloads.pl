@@ -5,7 +5,8 @@
 # Two clusters of three servers do the same work in turns, and each pair of turns yields one ratio.  With --control, both
 # clusters are plain.  docs/internals/measuring.md describes the method.
 #
-# usage: workloads.pl --bindir DIR --relay FILE [--seconds N] [--megabytes N] [--control] all | WORKLOAD...
+# usage: workloads.pl --bindir DIR --relay FILE [--seconds N] [--pairs N] [--megabytes N] [--congestion NAME]
+#		[--control] all | links | WORKLOAD...
 use strict;
 use warnings;
 use FindBin ();
@@ -13,6 +14,7 @@ use lib "$FindBin::RealBin/../perl", $FindBin::RealBin;
 use BenchWorkloads;
 use Cwd ();
 use Getopt::Long ();
+use LinkWorkloads;
 use List::Util qw(sum0);
 use QuorumMedian;
 use QuorumNet;
@@ -21,17 +23,18 @@ use ServerTime;
 use Time::HiRes qw(time);
 
 my @arguments = @ARGV;
-my %option = (seconds => 60, megabytes => 1024);
-Getopt::Long::GetOptions(\%option, 'bindir=s', 'relay=s', 'seconds=i', 'megabytes=i', 'control')
+my %option = (seconds => 60, pairs => 4, megabytes => 1024);
+Getopt::Long::GetOptions(\%option, 'bindir=s', 'relay=s', 'seconds=i', 'pairs=i', 'megabytes=i', 'congestion=s',
+	'control')
   and @ARGV
-  and not grep { $_ <= 0 } @option{qw(seconds megabytes)}
-  or die "usage: workloads.pl --bindir DIR --relay FILE [--seconds N] [--megabytes N] [--control] all | WORKLOAD...\n";
-my @names = map { $_->{name} } @BenchWorkloads::all;
-my %by_name = map { $_->{name} => $_ } @BenchWorkloads::all;
-my @workloads =
-  map { $by_name{$_} // die "there is no workload \"$_\" among: @names\n" } "@ARGV" eq 'all' ? @names : @ARGV;
+  and not grep { $_ <= 0 } @option{qw(seconds pairs megabytes)}
+  or die "usage: workloads.pl --bindir DIR --relay FILE [--seconds N] [--pairs N] [--megabytes N] [--congestion NAME]"
+  . " [--control] all | links | WORKLOAD...\n";
+my %groups = (all => \@BenchWorkloads::all, links => \@LinkWorkloads::all);
+my @names = map { $_->{name} } @BenchWorkloads::all, @LinkWorkloads::all;
+my %by_name = map { $_->{name} => [$_] } @BenchWorkloads::all, @LinkWorkloads::all;
+my @workloads = map { @{ $groups{$_} // $by_name{$_} // die "there is no workload \"$_\" among: @names\n" } } @ARGV;
 
-my $min_pairs = 4;
 my $settings = <<'END';
 shared_buffers = 512MB
 max_connections = 220
@@ -47,6 +50,7 @@ QuorumNet::enter(@arguments);
 STDOUT->autoflush(1);
 QuorumNodes::use_network(3, Cwd::abs_path($option{relay}), 1);
 my ($workspace) = QuorumNodes::open_workspace('workloads');
+QuorumNodes::network()->congestion_control($option{congestion}) if $option{congestion};
 local $ENV{HOME} = $workspace;
 local @SIG{qw(INT TERM HUP)} = (sub { print "\ninterrupted\n"; QuorumNodes::close_workspace(1); exit 130 }) x 3;
 END { my $status = $?; QuorumNodes::close_workspace($status == 0); $? = $status }
@@ -110,9 +114,10 @@ sub take_turn
 	my $began = time();
 	my $seconds = $workload->{run}->($cluster) // time() - $began;
 	my $cpu = settle($cluster, $workload) - $cpu_before;
+	my $note = $workload->{note} && $cluster->{extension} ? $workload->{note}->($cluster) : undef;
 	$workload->{after}->($cluster) if $workload->{after};
 	$workload->{is_large} ? checkpoint($cluster) : BenchWorkloads::await_replay($cluster);
-	return { seconds => $seconds, cpu => $cpu };
+	return { seconds => $seconds, cpu => $cpu, note => $note };
 }
 
 sub format_ratios { my (@ratios) = @_; return sprintf '%.2f (%.2f to %.2f)', with_interval(@ratios) }
@@ -129,14 +134,15 @@ sub compare
 		take_turn($cluster, $workload) if !$workload->{is_large};    # warms the caches
 	}
 	my $until = time() + $option{seconds};
-	while (@pairs < $min_pairs || @pairs % 2 || time() < $until)
+	while (@pairs < $option{pairs} || @pairs % 2 || time() < $until)
 	{
 		my @turns;
 		$turns[$_] = take_turn($clusters[$_], $workload) for @pairs % 2 ? (1, 0) : (0, 1);
 		push @pairs, \@turns;
 	}
 	$workload->{cleanup}->($_) for $workload->{cleanup} ? @clusters : ();
-	printf "| %s | %d | %.2f | %.2f | %s | %s |\n", $workload->{name}, scalar @pairs,
+	printf "| %s | %d | %.2f | %.2f | %s | %s |\n", join(', ', $workload->{name}, map { $_->[1]{note} // () } @pairs),
+	  scalar @pairs,
 	  median(map { $_->[0]{seconds} } @pairs), median(map { $_->[1]{seconds} } @pairs),
 	  format_ratios(map { $_->[0]{seconds} / $_->[1]{seconds} } @pairs),
 	  format_ratios(map { $_->[1]{cpu} / $_->[0]{cpu} } @pairs);

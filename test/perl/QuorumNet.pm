@@ -152,6 +152,12 @@ sub slow
 	return $self->_ask('slow', @link);
 }
 
+# Until heal(), a node sends ("out") or receives ("in") at most so many Mbit/s.  The queue holds 20 ms.
+sub limit { my ($self, $number, $direction, $mbit) = @_; return $self->_ask('limit', $number, $direction, $mbit) }
+
+# New IPv4 connections of the nodes use this algorithm of TCP, such as "cubic" or "bbr".
+sub congestion_control { my ($self, $name) = @_; return $self->_ask('congestion_control', $name) }
+
 # Put hosts far apart, for good: heal() does not end it.  $round_trips has the milliseconds between the first host and
 # the second, the first and the third, the second and the third, the first and the fourth, and so on.  Its last number
 # also stands for the remaining pairs, and a pair with 0 is left as it is.  See QuorumRelay::distance() for the rest.
@@ -312,7 +318,7 @@ sub _serve
 	{
 		chomp $line;
 		my ($what, @words) = split /\t/, $line;
-		my $order = $what =~ /^(?:start|cut|power_off|drop|reject|firewall|throttle|drop_large|drop_everywhere|add_segment|only_family|slow|distance|heal|mount|unmount)$/ ? $self->can("_$what") : undef;
+		my $order = $what =~ /^(?:start|cut|power_off|drop|reject|firewall|throttle|limit|congestion_control|drop_large|drop_everywhere|add_segment|only_family|slow|distance|heal|mount|unmount)$/ ? $self->can("_$what") : undef;
 		my $answer = eval { $order ? $order->($self, @words) : die "no such order: $what\n" };
 		print $out defined $answer ? "$answer\n" : 'failed: ' . ($@ =~ tr/\n/ /r) . "\n";
 	}
@@ -420,6 +426,24 @@ sub _throttle
 	return 'ok';
 }
 
+sub _limit
+{
+	my ($self, $number, $direction, $mbit) = @_;
+	my @tc = $direction eq 'in' ? 'tc' : ('nsenter', "--net=/proc/$self->{holders}[$number - 1]/ns/net", 'tc');
+	my @place = ('dev', $direction eq 'in' ? "v$number" : 'e0', 'root');
+	$self->_run(@tc, qw(qdisc add), @place, qw(tbf latency 20ms rate), "${mbit}mbit", 'burst', List::Util::max(16, $mbit / 4) . 'k');
+	push @{ $self->{limits} }, [ @tc, qw(qdisc del), @place ];
+	return 'ok';
+}
+
+sub _congestion_control
+{
+	my ($self, $name) = @_;
+	$self->_run('nsenter', "--net=/proc/$self->{holders}[$_ - 1]/ns/net", qw(ip route change default via), "10.99.$_.1", 'congctl', $name)
+	  for 1 .. $self->{count};
+	return 'ok';
+}
+
 sub _drop_large
 {
 	my ($self, $from, $to, $bytes) = @_;
@@ -454,6 +478,7 @@ sub _heal
 	$self->_run('nsenter', "--net=/proc/$self->{holders}[$_ - 1]/ns/net", qw(nft delete table inet power)) for splice @{ $self->{powerless} // [] };
 	$self->_run('nsenter', "--net=/proc/$_/ns/net", qw(nft delete table inet loss)) for splice @{ $self->{lossy} // [] };
 	$self->_run('nsenter', "--net=/proc/$self->{holders}[$_ - 1]/ns/net", qw(nft delete table inet firewall)) for keys %{ delete $self->{firewalls} // {} };
+	$self->_run(@$_) for splice @{ $self->{limits} // [] };
 	local $SIG{CHLD} = 'DEFAULT';
 	$self->{relayed}->clear if $self->{relayed};
 	$self->_run('nft', "flush chain inet drill cut; add rule inet drill cut iifname $QuorumRelay::device accept");
