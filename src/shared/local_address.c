@@ -1,10 +1,11 @@
 /*
  * local_address.c
- *	  Test whether a server on this host could listen on an entry of listen_addresses.
+ *	  Test whether a server on this host could listen on an address or a port.
  */
 #include "c.h"
 
 #include <netdb.h>
+#include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -38,4 +39,24 @@ pgq_is_local_address(const char *address, bool resolve_names)
 	}
 	freeaddrinfo(found);
 	return here;
+}
+
+/* Return true unless a program uses this TCP port on an IPv4 address of this host. */
+bool
+pgq_port_is_free(int port)
+{
+	struct sockaddr_in address = {0};
+	int			fd = socket(AF_INET, SOCK_STREAM, 0);
+	int			one = 1;
+	bool		is_free;
+
+	if (fd < 0)
+		return true;
+	(void) setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
+	address.sin_family = AF_INET;
+	address.sin_port = htons((uint16) port);
+	address.sin_addr.s_addr = htonl(INADDR_ANY);
+	is_free = bind(fd, (struct sockaddr *) &address, sizeof(address)) == 0;
+	close(fd);
+	return is_free;
 }

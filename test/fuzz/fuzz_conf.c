@@ -187,7 +187,7 @@ check_allow(const char *text, const char *name)
 {
 	const char *networks[] = {"10.0.0.0/8", "fe80::1", "10.0.0.0/8"};
 	size_t		length = strlen(text);
-	char	   *rule = psprintf("host replication %s 10.0.0.0/8 scram-sha-256\n", hba_quote_name(name));
+	char	   *rule = psprintf("host replication %s 10.0.0.0/8 scram-sha-256\n", pgq_rules_quote_name(name));
 	char	   *tls_rule = psprintf("hostssl%s", rule + strlen("host"));
 	const char *line;
 

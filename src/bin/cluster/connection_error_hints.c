@@ -85,7 +85,7 @@ hint_for_missing_rule(PGconn *conn, const char *error)
 	if (address != NULL && strstr(error, "pg_hba.conf") != NULL && strstr(error, address) == NULL)
 		address = NULL;
 	return psprintf("Add this line to pg_hba.conf of that server, before the other rules, and reload it: %s",
-					hba_format_rule(needs_tls ? "hostssl" : "host", PQdb(conn), PQuser(conn), address));
+					pgq_rules_format(needs_tls ? "hostssl" : "host", PQdb(conn), PQuser(conn), address));
 }
 
 /* Return a hint for an authorization failure (SQLSTATE class 28) other than a wrong password. */

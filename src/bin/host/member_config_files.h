@@ -9,25 +9,10 @@
 #include "bin/base/file_io.h"
 #include "bin/host/local_server_control.h"
 #include "shared/key_directory.h"
+#include "shared/member_rules.h"
+#include "shared/member_settings.h"
 
 /* ---- member_config_files.c ---------------------------------------------------------- */
-
-#define REPLICATION_ROLE	"quorum_replicator"	/* the role that members use for each other */
-
-/*
- * Role that a member logs in as when it forwards a client session.  Must match PGQ_PROXY_ROLE in
- * src/pg/auth/auth.h.
- */
-#define PROXY_ROLE "quorum_members_log_in_by_this_name_with_the_session_of_a_client"
-
-/* Precedes the pg_hba.conf rules for these two roles. */
-#define HBA_MEMBERS_COMMENT "# members of the cluster, written by pg_quorum"
-
-/* What REPLICATION_ROLE may execute for pg_rewind: without encryption, and with it. */
-#define READ_ANY_FILE_FUNCTIONS \
-	"pg_catalog.pg_read_binary_file(text), pg_catalog.pg_read_binary_file(text, bigint, bigint, boolean)"
-#define READ_DATA_FILE_FUNCTIONS \
-	"quorum.read_data_file(text), quorum.read_data_file(text, bigint, bigint, boolean)"
 
 #define MINIMAL_HBA_RULES	"local all all peer\nlocal replication all peer\n"
 
@@ -80,14 +65,8 @@ extern void passfile_write(const char *directory, const char *name, const char *
 
 /* ---- member_access_rules.c ------------------------------------------------------ */
 
-extern bool is_loopback_host(const char *host);
-extern const char *listen_addresses_override_for_host(const char *host, const char *current);
-
 extern char *read_database_list(const char *directory);
 extern int	read_member_addresses(const char *directory, char **hosts, char **ports);
-
-extern char *hba_format_rule(const char *type, const char *dbname, const char *role,
-							 const char *address);
 
 extern bool hba_prepend_member_rules(const char *path, const char *rules);
 extern void hba_reject_members_without_tls(const char *path);

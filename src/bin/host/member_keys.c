@@ -16,19 +16,6 @@
 #include "shared/cluster_certificates.h"
 
 /*
- * Return true if the connection string allows only TLS, not clear text or GSSAPI encryption.
- */
-bool
-conninfo_requires_tls(const char *conninfo)
-{
-	const char *mode = conninfo_get_option(conninfo, "sslmode");
-	const char *gss_mode = conninfo_get_option(conninfo, "gssencmode");
-
-	return mode != NULL && (strcmp(mode, "require") == 0 || strncmp(mode, "verify-", 7) == 0) &&
-		gss_mode != NULL && strcmp(gss_mode, "disable") == 0;
-}
-
-/*
  * Return true if the connection string verifies servers with the root that the secret yields.
  */
 bool
@@ -102,16 +89,6 @@ member_keys_remove(const char *directory)
 	(void) rmdir(resolve_in_directory(directory, PGQ_KEY_DIR_PARENT));
 	(void) remove_tree(resolve_in_directory(directory, PGQ_PLAIN_SECRET));
 	(void) remove_tree(resolve_in_directory(directory, PGQ_PLAIN_PASSFILE));
-}
-
-/*
- * Return true for the certificate that Debian configures by default.  All hosts that were made from
- * one image share its key, so we replace it.  path may be NULL.
- */
-bool
-is_snakeoil_certificate(const char *path)
-{
-	return path != NULL && strstr(path, "ssl-cert-snakeoil") != NULL;
 }
 
 /*

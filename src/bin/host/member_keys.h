@@ -9,7 +9,6 @@
 #include "bin/base/token.h"
 #include "shared/key_directory.h"
 
-extern bool conninfo_requires_tls(const char *conninfo);
 extern bool conninfo_uses_cluster_root(const char *conninfo);
 
 extern bool secret_enables_encryption(const char *text);
@@ -18,7 +17,6 @@ extern char *secret_generate(bool encrypted);
 extern void key_directory_create(const char *directory);
 extern void member_keys_remove(const char *directory);
 
-extern bool is_snakeoil_certificate(const char *path);
 extern void settings_add_cluster_certificate(Settings *settings);
 
 extern const char *token_root_certificate_path(const Token *token);

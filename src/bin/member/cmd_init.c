@@ -17,6 +17,7 @@
 #include "bin/host/member_keys.h"
 #include "bin/host/patroni.h"
 #include "shared/libpq_env.h"
+#include "shared/local_address.h"
 #include "sync_standby_precheck.h"
 
 #define START_SECONDS 300		/* as server_start() waits */
@@ -74,7 +75,7 @@ check_ports(Setup *setup, int port)
 					  "Choose another port with --address=HOST:PORT.");
 	for (int i = 0; i < 2; i++)
 	{
-		if (port_is_free(ports[i]))
+		if (pgq_port_is_free(ports[i]))
 			continue;
 		pg_log_error("port %d is in use on this host", ports[i]);
 		pg_log_error_hint("Choose another port with %s.", i == 0 ? "--port" : "--address=HOST:PORT");

@@ -16,7 +16,6 @@
 
 #include <ctype.h>
 #include <fcntl.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "access/xact.h"
@@ -26,6 +25,7 @@
 #include "utils/memutils.h"
 
 #include "base/compat.h"
+#include "base/config_file.h"
 #include "base/files.h"
 #include "base/libpq_backend.h"
 #include "net/messages_matched_by_cli.h"
@@ -41,7 +41,6 @@ static TransactionId added_xid = InvalidTransactionId;
 static void validate_rule_syntax(const char *path);
 static char *resolve_hba_path(void);
 static char *replace_managed_block(const char *text, const char *rules, const char *file);
-static bool replace_preserving_mode(const char *path, const char *text);
 static void validate_file_with_rules(const char *path, const char *contents, const char *rules,
 									 const List *added);
 static char *join_rules(const List *settings);
@@ -439,7 +438,7 @@ pgq_hba_file_write_rules(const List *settings, const List *written)
 	validate_file_with_rules(path, contents, rules, NIL);
 	if (changed && !pgq_file_replace(RULES_FILE, rules, strlen(rules)))
 		report_unwritable_file(RULES_FILE);
-	if (strcmp(text, contents) != 0 && !replace_preserving_mode(path, text))
+	if (strcmp(text, contents) != 0 && !pgq_config_replace_file(path, text))
 		report_unwritable_file(path);
 	return true;
 }
@@ -522,20 +521,4 @@ resolve_hba_path(void)
 
 	free(found);
 	return path;
-}
-
-/* Atomically replace the file, preserving its group and mode.  Returns false if the write fails. */
-static bool
-replace_preserving_mode(const char *path, const char *text)
-{
-	struct stat before;
-	struct stat after;
-
-	if (stat(path, &before) != 0 || !pgq_file_replace(path, text, strlen(text)))
-		return false;
-	if ((stat(path, &after) != 0 || after.st_ino != before.st_ino) &&
-		(chown(path, (uid_t) -1, before.st_gid) != 0 ||
-		 chmod(path, before.st_mode & 07777) != 0))
-		(void) pgq_file_complain("set permissions of file", path);
-	return true;
 }

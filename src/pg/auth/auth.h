@@ -10,14 +10,11 @@
 
 #include "libpq/crypt.h"
 
+#include "shared/member_rules.h"
+
 struct Port;
 
-/*
- * Role that a member logs in as when it forwards a client session to the leader (see
- * src/features/proxy).  The name has the maximum length, NAMEDATALEN - 1, so that the leader can
- * overwrite it in place with the name of any client role.
- */
-#define PGQ_PROXY_ROLE	"quorum_members_log_in_by_this_name_with_the_session_of_a_client"
+#define PGQ_PROXY_ROLE	PROXY_ROLE
 
 /* ---- reject_repl_password_change.c ------------------------------------------------- */
 

@@ -8,6 +8,7 @@
  */
 #include "postgres.h"
 
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/stringinfo.h"
@@ -438,4 +439,20 @@ pgq_config_update_auto_file(const ConfigVariable *changes)
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not write file \"%s\": %m", PG_AUTOCONF_FILENAME)));
+}
+
+/* Atomically replace a file, preserving its group and mode.  Returns false if the write fails. */
+bool
+pgq_config_replace_file(const char *path, const char *text)
+{
+	struct stat before;
+	struct stat after;
+
+	if (stat(path, &before) != 0 || !pgq_file_replace(path, text, strlen(text)))
+		return false;
+	if ((stat(path, &after) != 0 || after.st_ino != before.st_ino) &&
+		(chown(path, (uid_t) -1, before.st_gid) != 0 ||
+		 chmod(path, before.st_mode & 07777) != 0))
+		(void) pgq_file_complain("set permissions of file", path);
+	return true;
 }

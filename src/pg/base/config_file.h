@@ -41,5 +41,6 @@ extern bool pgq_config_is_raised(const char *name);
 extern ConfigVariable *pgq_config_list_pending_restart(void);
 
 extern void pgq_config_update_auto_file(const ConfigVariable *changes);
+extern bool pgq_config_replace_file(const char *path, const char *text);
 
 #endif							/* PGQ_CONFIG_FILE_H */
