@@ -221,6 +221,13 @@ COMMENT ON FUNCTION quorum.bootstrap(interval) IS
 	'Creates a cluster with this running primary as its only member, and returns the member ID';
 REVOKE ALL ON FUNCTION quorum.bootstrap(interval) FROM PUBLIC;
 
+CREATE FUNCTION quorum.bootstrap(name text, address text, allow cidr, timeout interval DEFAULT '60s') RETURNS int4
+LANGUAGE C VOLATILE PARALLEL UNSAFE SET search_path = pg_catalog, pg_temp
+AS 'MODULE_PATHNAME', 'pgq_configure_and_bootstrap';
+COMMENT ON FUNCTION quorum.bootstrap(text, text, cidr, interval) IS
+	'Gives this running primary the keys, settings, access rules and role of a member, creates a cluster, and returns the member ID';
+REVOKE ALL ON FUNCTION quorum.bootstrap(text, text, cidr, interval) FROM PUBLIC;
+
 CREATE FUNCTION quorum.add_member(
 	name text, address text, kind text DEFAULT 'voter', timeout interval DEFAULT '60s')
 RETURNS int4

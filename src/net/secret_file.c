@@ -56,8 +56,8 @@ pgq_secrets_load(const char *path, PgqSecrets *secrets, PgqReport *report)
 	{
 		pgq_report(report, 0, "the cluster secret file is empty");
 		pgq_report_detail(report, "The file is \"%s\".", path);
-		pgq_report_hint(report, "Copy the file from another member. For a new cluster, generate a "
-								"secret with openssl rand -hex 32.");
+		pgq_report_hint(report, "Copy the file from another member. For a new cluster, remove it, "
+								"and let pg_quorum init or quorum.bootstrap() create it.");
 		ok = false;
 	}
 	return ok;
@@ -101,8 +101,8 @@ read_secret_file(const char *path, char *text, size_t capacity, PgqReport *repor
 		pgq_report(report, errno, "the cluster secret file cannot be read: %m");
 		pgq_report_detail(report, "The file is \"%s\".", path);
 		pgq_report_hint(report, "Copy the file from another member, owned by the server's user and "
-								"with mode 0600. For a new cluster, generate a secret with openssl "
-								"rand -hex 32.");
+								"with mode 0600. For a new cluster, let pg_quorum init or "
+								"quorum.bootstrap() create it.");
 	}
 	if (fd >= 0)
 		close(fd);
@@ -238,8 +238,8 @@ parse_secret_line(const char *path, PgqSecrets *secrets, const char *line, size_
 		pgq_report_detail(report, "Secret %d of \"%s\" has %zu bytes, but must have between %d and %d bytes.",
 						  secrets->count + 1, path, size, PGQ_SECRET_MIN, PGQ_SECRET_MAX);
 		pgq_report_hint(report, "Copy the file from another member, owned by the server's user and "
-								"with mode 0600. For a new cluster, generate a secret with openssl "
-								"rand -hex 32.");
+								"with mode 0600. For a new cluster, let pg_quorum init or "
+								"quorum.bootstrap() create it.");
 		return false;
 	}
 	memcpy(secrets->item[secrets->count].bytes, line, size);

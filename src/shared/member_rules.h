@@ -31,7 +31,8 @@ extern bool pgq_rules_are_managed(const char *text);
 extern char *pgq_rules_format(const char *type, const char *dbname, const char *role,
 							  const char *address);
 extern const char *pgq_rules_missing_rejections(const char *text);
-extern const char *pgq_rules_missing_for_networks(const char *text, const char *user, const char *dbname,
-												  const char *const *networks, int count);
+extern const char *pgq_rules_missing_for_networks(const char *text, const char *user,
+												  const char *dbname, const char *const *networks,
+												  int count);
 
 #endif							/* PGQ_MEMBER_RULES_H */

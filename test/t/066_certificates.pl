@@ -346,5 +346,126 @@ like(
 	'init refuses an existing secret of format 1');
 is((run_it('pg_quorum', 'init', place(2), '--yes', '--restart', '--no-encrypt', "--token-file=$token"))[0],
 	0, '... unless encryption is declined');
+kill_node($_) for 1, 2;
+
+# ---- quorum.bootstrap() creates the same cluster as init -------------------------------------
+
+# Two equal servers.  As on Debian, they have the snakeoil certificate, and pg_hba.conf in another directory.
+my ($by_init, $by_sql) = (3, 4);
+for my $node ($by_init, $by_sql)
+{
+	must('rm', '-r', directory($node));
+	must('initdb', '-N', '--auth-local=peer', '--auth-host=scram-sha-256', '-D', directory($node));
+	rename(directory($node) . '/pg_hba.conf', "$work/n$node.hba") or die "rename: $!";
+	chmod 0640, "$work/n$node.hba";
+	append_to_file(directory($node) . '/postgresql.conf', <<"END");
+port = $port{$node}[0]
+unix_socket_directories = '$sockets'
+hba_file = '$work/n$node.hba'
+shared_preload_libraries = 'plpgsql'
+max_replication_slots = 2
+full_page_writes = off
+ssl = on
+ssl_cert_file = '$work/ssl-cert-snakeoil.crt'
+ssl_key_file = '$work/ssl-cert-snakeoil.key'
+END
+	start($node);
+}
+must('pg_quorum', 'init', place($by_init), '--allow=127.0.0.0/8', '--yes', '--restart', "--token-file=$token");
+
+# Return all that psql prints for these statements.
+sub told
+{
+	my (@statements) = @_;
+	my @psql = ('psql', '-XAtq', '-h', $sockets, '-p', $port{$by_sql}[0], '-d', 'postgres');
+	return join '', (run_it(@psql, map { ('-c', $_) } @statements))[ 1, 2 ];
+}
+
+sub call
+{
+	my (%with) = (name => "n$by_sql", address => "127.0.0.1:$port{$by_sql}[1]", @_);
+	return "SELECT quorum.bootstrap('$with{name}', '$with{address}', '127.0.0.0/8')";
+}
+
+sub files
+{
+	my $data = directory($by_sql);
+	return join "\n", glob("$data/pgsql_tmp*"), map { slurp_file($_) } "$data/postgresql.auto.conf",
+	  "$work/n$by_sql.hba";
+}
+
+my $files = files();
+my @advice = told('CREATE EXTENSION pg_quorum', call()) =~ /^(ALTER SYSTEM .*)/mg;
+like("@advice", qr/'plpgsql', 'pg_quorum'.*max_replication_slots/, 'one error lists all that needs a restart');
+is(files(), $files, '... and nothing is changed');
+is(told(@advice), '', '... and its statements work');
+must('pg_ctl', '-D', directory($by_sql), '-w', 'stop');
+start($by_sql);
+wait_until('the quorum worker', sub { ask($by_sql, 'SELECT worker_pid FROM quorum.status') });
+
+$files = files();
+told('CREATE ROLE clerk', 'GRANT EXECUTE ON FUNCTION quorum.bootstrap(text, text, cidr, interval) TO clerk');
+for my $case (
+	[ 'a role that is no superuser', qr/must be superuser/, 'SET ROLE clerk', call() ],
+	[ 'a transaction block', qr/cannot run inside a transaction block/, 'BEGIN', call() ],
+	[ 'an invalid name', qr/node_name is not valid/, call(name => 'No Name') ],
+	[ 'a port in use', qr/already in use/, call(address => "127.0.0.1:$port{$by_init}[1]") ],
+	[ 'the address of another host', qr/not an address of this host/, call(address => '192.0.2.1:7432') ],
+	[ 'a missing network', qr/must not be null/, call() =~ s/'127.0.0.0.8'/NULL/r ],
+	[ 'a call without arguments', qr/HINT: .*bootstrap\('alpha'/, 'SELECT quorum.bootstrap()' ])
+{
+	my ($what, $error, @statements) = @$case;
+	like(told(@statements), $error, "bootstrap() refuses $what");
+}
+told('DROP OWNED BY clerk', 'DROP ROLE clerk');
+write_private(directory($by_sql) . '/pg_quorum.secret', "5be0c7319f4d82a6e13b70d9c58f246a\n");
+like(told(call()), qr/has the format of release 1\.3/, 'bootstrap() refuses a secret of format 1');
+unlink directory($by_sql) . '/pg_quorum.secret';
+chmod 0440, "$work/n$by_sql.hba";
+my @lines = told(call()) =~ /^(host.*\n)/mg;
+chmod 0640, "$work/n$by_sql.hba";
+is( join('', @lines),
+	join('', slurp_file("$work/n$by_init.hba") =~ /^(host.*quorum_.*\n)/mg),
+	'for a read-only pg_hba.conf, the error gives the lines that init writes');
+is(files(), $files, 'no refusal has changed a file');
+
+# The statement fails after the cluster has been created, so the role is rolled back.
+my $started = ask($by_sql, 'SELECT pg_postmaster_start_time()');
+like(told(call() . ' / 0'), qr/snakeoil.*division by zero/s, 'a call is interrupted');
+is(told(call()), "1\n", '... and its repetition completes it');
+like(told(call(name => 'other')), qr/already a member/, '... but not with another name');
+is(ask($by_sql, 'SELECT pg_postmaster_start_time()'), $started, 'the server was not restarted');
+is(ask($by_sql, 'SELECT count(*) FROM pg_settings WHERE pending_restart'), 0, '... and needs no restart');
+
+my %parts = (
+	settings => sub {
+		ask($_[0],
+			q{SELECT string_agg(name || '=' || setting, E'\n' ORDER BY name) FROM pg_settings WHERE source <> 'default'}
+		);
+	},
+	rules => sub { (stat "$work/n$_[0].hba")[2] . slurp_file("$work/n$_[0].hba") },
+	roles => sub {
+		must('pg_dumpall', '--roles-only', '--no-role-passwords', '-h', $sockets, '-p', $port{ $_[0] }[0]) =~
+		  s/^\\.*//mgr;
+	},
+	grants => sub {
+		ask($_[0],
+			q{SELECT string_agg(pg_describe_object(classid, objid, 0), E'\n' ORDER BY pg_describe_object(classid, objid, 0))
+			  FROM pg_shdepend WHERE refobjid = 'quorum_replicator'::regrole});
+	},
+	keys => sub {
+		join "\n", (map { "$_ " . (stat)[2] } glob key_file($_[0], '*')),
+		  map { slurp_file(key_file($_[0], $_)) =~ tr/0-9a-f/x/r } qw(secret pgpass);
+	});
+for my $part (sort keys %parts)
+{
+	my ($expected, $found) =
+	  map { ($parts{$part}->($_) // die "no $part\n") =~ s/\bn$_\b|\b(?:$port{$_}[0]|$port{$_}[1])\b/X/gr } $by_init,
+	  $by_sql;
+	is($found, $expected, "the $part are those of init");
+}
+my @keys = map { slurp_file(key_file($by_sql, $_)) =~ /([0-9a-f]{48,})/ } qw(secret pgpass);
+unlike(log_of($by_sql), qr/$keys[0]|$keys[1]|SCRAM-SHA-256\$/, 'the server log has no secret');
+like(must('pg_quorum', 'token', '-D', directory($by_sql)), qr/^pgq1\./, 'the command can use the cluster');
 
 done_testing();

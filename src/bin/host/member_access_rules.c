@@ -85,7 +85,9 @@ hba_prepend_member_rules(const char *path, const char *rules)
 void
 hba_reject_members_without_tls(const char *path)
 {
-	(void) hba_prepend_member_rules(path, pgq_rules_missing_rejections(read_rules_and_advice(path)));
+	const char *rules = pgq_rules_missing_rejections(read_rules_and_advice(path));
+
+	(void) hba_prepend_member_rules(path, rules);
 }
 
 /*

@@ -66,12 +66,11 @@ extern bool setup_plan_certificate(const Setup *setup, PGconn *conn, Settings *c
 /* Is it a primary, and if it is a member, does it lead? */
 extern bool setup_takes_writes(PGconn *conn);
 
-/* check_role_grantees.c: false, with a message, when roles that are no superusers may use it. */
-extern bool check_role_granted_only_to_superusers(PGconn *conn, const char *role);
+/* Creates the members' role with its grants, and the cluster unless it exists; changes no file. */
+#define BOOTSTRAP_SQL "SELECT quorum.bootstrap(NULL, NULL, NULL)"
 
-/* Role, extension, bootstrap; false with a message. */
-extern bool setup_finish(const Setup *setup, PGconn *conn);
-extern bool setup_grant_role(const Setup *setup, PGconn *conn);
+/* Extension and bootstrap; false with a message. */
+extern bool setup_finish(PGconn *conn);
 
 extern char *default_node_name(void);
 extern char *format_address(const char *host, int port);

@@ -427,7 +427,7 @@ init_running(Setup *setup, const CommonOptions *common)
 		conn = connect_to(setup, common);
 	}
 	settings_warn_about_unknown(setup->given != NULL ? setup->given : &setup->extra, conn);
-	if (!setup_finish(setup, conn))
+	if (!setup_finish(conn))
 		return EXIT_DEGRADED;
 	if (setup->host == NULL || strncmp(setup->host, "127.", 4) != 0)
 		warn_of_hba(conn);

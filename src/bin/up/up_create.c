@@ -240,7 +240,7 @@ bootstrap_cluster(const Up *up, const Setup *setup)
 			(verifier != NULL &&
 			 sql_set_password(conn, setup->superuser,
 							  psprintf("ALTER ROLE CURRENT_USER PASSWORD '%s'", verifier)))) &&
-		setup_finish(setup, conn);
+		setup_finish(conn);
 	PQfinish(conn);
 	return done;
 }

@@ -88,7 +88,7 @@ pgq_password_set(const char *role, const char *statement, const char *password)
 		{
 			error->message = psprintf("could not set the password of role \"%s\": %s", role, error->message);
 			if (error->hint == NULL)
-				error->hint = pstrdup(PGQ_PASSWORD_POLICY_HINT);
+				error->hint = psprintf("pg_quorum needs role \"%s\". " PGQ_PASSWORD_POLICY_HINT, role);
 		}
 		ReThrowError(error);
 	}

@@ -21,6 +21,7 @@
 #include "utils/guc.h"
 
 #include "compat.h"
+#include "config_file.h"
 #include "conninfo.h"
 #include "files.h"
 #include "guc.h"
@@ -217,12 +218,36 @@ pgq_guc_init(void (*on_reload) (void))
 	MarkGUCPrefixReserved("quorum");
 }
 
+/*
+ * Give this process the name and address that quorum.bootstrap() has written.  Only a restart
+ * changes them, but on a server that is no member, nothing depends on them while they are empty.
+ */
+static void
+adopt_identity(void)
+{
+	static const char *const names[] = {"quorum.node_name", "quorum.address"};
+
+	/* The syslogger has no shared memory, and a parallel operation must not change settings. */
+	if ((pgq_node_name[0] != '\0' && pgq_address[0] != '\0') || MyBackendType == B_LOGGER ||
+		IsInParallelMode() || IsParallelWorker() || pgq_shared == NULL ||
+		pgq_shared->boot_membership != PGQ_NO_MEMBER)
+		return;
+	for (size_t i = 0; i < lengthof(names); i++)
+	{
+		const char *value = pgq_config_find_value(pgq_config_read_files(), names[i]);
+
+		if (value != NULL && GetConfigOption(names[i], false, false)[0] == '\0')
+			SetConfigOption(names[i], value, PGC_POSTMASTER, PGC_S_FILE);
+	}
+}
+
 /* This is called during each reload, even if the value stays the same. */
 static void
 assign_conninfo(const char *value, void *extra)
 {
 	if (process_shared_preload_libraries_in_progress)
 		return;
+	adopt_identity();
 	reload_callback();
 	pgq_guc_override_settings_after_bootstrap();
 }

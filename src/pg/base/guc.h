@@ -58,6 +58,8 @@ extern void pgq_guc_override_stream_timeouts(void);
  * postmaster.
  */
 extern bool pgq_guc_current_values_allow_membership(PgqReport *why);
+extern bool pgq_guc_check_identity(const char *name, const char *address, int pg_port,
+								   PgqReport *report);
 
 /* The same for all that the files say; NULL = what is in force. */
 struct ConfigVariable;

@@ -92,9 +92,15 @@ check_minor_version(PgqReport *report)
 static bool
 check_name_and_address(const ConfigVariable *next, PgqReport *report)
 {
-	const char *name = pgq_config_get_next_start_string(next, "quorum.node_name", "");
-	const char *address = pgq_config_get_next_start_string(next, "quorum.address", "");
-	int			pg_port = pgq_config_get_next_start_int(next, "port", DEF_PGPORT);
+	return pgq_guc_check_identity(pgq_config_get_next_start_string(next, "quorum.node_name", ""),
+								  pgq_config_get_next_start_string(next, "quorum.address", ""),
+								  pgq_config_get_next_start_int(next, "port", DEF_PGPORT), report);
+}
+
+/* Return true if a member can have this name and address.  Otherwise fill in the report. */
+bool
+pgq_guc_check_identity(const char *name, const char *address, int pg_port, PgqReport *report)
+{
 	char		host[QUORUM_HOST_SIZE];
 	uint16		port;
 
