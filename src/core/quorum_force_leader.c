@@ -26,7 +26,7 @@ check_force_allowed(const QuorumNode *node, bool site_takeover)
 		(!site_takeover && node->hard.members.members[self].kind != QUORUM_VOTER &&
 		 quorum_has_voters_at_other_site(node)))
 		return QUORUM_REFUSAL_NO_DATA_VOTER;
-	if (node->facts.late)
+	if (node->facts.report.late)
 		return QUORUM_REFUSAL_DELAYED_STANDBY;
 	if (node->leader != QUORUM_NO_NODE)
 		return QUORUM_REFUSAL_FOLLOWS;
@@ -66,7 +66,7 @@ member_kind_after_catchup(const QuorumNode *node, int index, bool site_takeover)
 		return QUORUM_WITNESS;
 	if (!site_takeover)
 		return member->kind == QUORUM_LEARNER ? member->becomes : QUORUM_VOTER;
-	return !node->peers[index].late &&
+	return !node->peers[index].report.late &&
 		quorum_text_equal(member->site, self->site, QUORUM_ZONE_SIZE) ? QUORUM_VOTER : 0;
 }
 

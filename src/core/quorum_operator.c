@@ -225,7 +225,7 @@ refuse_vote(QuorumNode *node, int index, bool takeover)
 	const QuorumMember *member = &node->hard.members.members[index];
 	QuorumRefusal why = QUORUM_REFUSAL_NONE;
 
-	if (node->peers[index].late)
+	if (node->peers[index].report.late)
 		why = QUORUM_REFUSAL_DELAYED_STANDBY;
 	else if (!takeover && member->kind == QUORUM_LEARNER &&
 			 quorum_site_is_remote_member(node, member))

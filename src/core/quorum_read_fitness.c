@@ -6,7 +6,7 @@
  * affects readers, and is not excluded by the operator.  The proxy, the HTTP health checks and the
  * status views all use this definition, for the local member and for the others.
  *
- * Each standby determines the conditions that only it can see (QuorumFacts.read_obstacle) and
+ * Each standby determines the conditions that only it can see (QuorumReport.read_obstacle) and
  * reports them to the leader, which passes them on in its heartbeats.
  */
 #include "quorum_members.h"
@@ -32,13 +32,14 @@ quorum_read_obstacle(const QuorumView *view, const QuorumMemberView *member)
 		return QUORUM_READS_NOT_READY;
 	if ((member->lacks & FAULTS_THAT_AFFECT_READS) != 0)
 		return QUORUM_READS_FAULTY;
-	if (member->read_obstacle != QUORUM_READS_FIT)
-		return (QuorumReadObstacle) member->read_obstacle;
+	if (member->report.read_obstacle != QUORUM_READS_FIT)
+		return (QuorumReadObstacle) member->report.read_obstacle;
 
 	/* These facts can be newer than the member's report. */
 	if (view->role == QUORUM_ROLE_LEADER && member->stream_term != view->term)
 		return QUORUM_READS_NOT_STREAMING;
-	return member->late || member->data_age_us != 0 ? QUORUM_READS_DELAYED : QUORUM_READS_FIT;
+	return member->report.late || member->report.data_age_us != 0 ? QUORUM_READS_DELAYED :
+		QUORUM_READS_FIT;
 }
 
 /*

@@ -50,7 +50,7 @@ not_ready(const QuorumNode *node, int index)
 		return QUORUM_REFUSAL_TARGET_SILENT;
 	if (peer->recovering || (peer->lacks & QUORUM_DEGRADED_STARTING) != 0)
 		return QUORUM_REFUSAL_TARGET_RECOVERS;
-	if (peer->space_low)
+	if (peer->report.space_low)
 		return QUORUM_REFUSAL_TARGET_FULL;
 	if (peer->term != node->hard.term || peer->stream_term != node->hard.term)
 		return QUORUM_REFUSAL_TARGET_IDLE;
@@ -72,7 +72,7 @@ quorum_transfer_possible(const QuorumNode *node, int index)
 bool
 quorum_transfer_awaits_replay(const QuorumNode *node, int index)
 {
-	return (node->facts.lacks & QUORUM_DEGRADED_CURABLE) == 0 && !node->facts.space_low &&
+	return (node->facts.lacks & QUORUM_DEGRADED_CURABLE) == 0 && !node->facts.report.space_low &&
 		!node->facts.stopping && quorum_replay_estimate(node, index).must_wait;
 }
 

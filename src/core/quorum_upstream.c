@@ -59,7 +59,7 @@ quorum_is_remote_site_learner(const QuorumView *view, const QuorumMember *member
 static bool
 streams_from_other_site(const QuorumView *view, const QuorumMemberView *member)
 {
-	const QuorumMemberView *source = find_member(view, member->source);
+	const QuorumMemberView *source = find_member(view, member->report.source);
 
 	return source != NULL && !is_same_site(&source->member, &member->member);
 }
@@ -90,7 +90,7 @@ is_better_upstream(const QuorumView *view, const QuorumMemberView *a, const Quor
 static bool
 can_be_upstream(const QuorumMemberView *member, QuorumWalPos best)
 {
-	return member->heard && member->passes_on && !member->recovering && !member->diverged &&
+	return member->heard && member->report.passes_on && !member->recovering && !member->diverged &&
 		member->position.tli != 0 &&
 		(member->position.tli != best.tli ||
 		 member->position.lsn + QUORUM_UPSTREAM_MAX_LAG_BYTES >= best.lsn);

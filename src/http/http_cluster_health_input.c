@@ -18,7 +18,7 @@
 static bool
 is_cascading_standby(const QuorumView *view, const QuorumMemberView *member)
 {
-	return member->source != QUORUM_NO_NODE && member->source != view->node_id &&
+	return member->report.source != QUORUM_NO_NODE && member->report.source != view->node_id &&
 		member->stream_term == view->term;
 }
 
@@ -69,8 +69,8 @@ http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 
 	/* The first report of a new leader takes a second, but its heartbeats show who follows it. */
 	if (view->leader_serves && !member->is_self && member->position.tli < view->term &&
-		(member->read_obstacle == QUORUM_READS_NOT_READY ||
-		 member->read_obstacle == QUORUM_READS_NOT_STREAMING))
+		(member->report.read_obstacle == QUORUM_READS_NOT_READY ||
+		 member->report.read_obstacle == QUORUM_READS_NOT_STREAMING))
 		return true;
 	apply_leader_report(view, member, &reported);
 	return reported.reported_kind == PGQ_PROBLEM_NO_WAL;
@@ -106,7 +106,7 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 			stats->unelectable_reason.text : quorum_member_unfit(member);
 		health->unelectable_kind = pgq_reason_kind(&stats->unelectable_reason);
 	}
-	if (member->member.kind == QUORUM_WITNESS && member->space_low)
+	if (member->member.kind == QUORUM_WITNESS && member->report.space_low)
 	{
 		health->own_reason = QUORUM_FULL_TEXT;
 		health->own_kind = PGQ_PROBLEM_DISK_FULL;

@@ -295,7 +295,7 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 	const char *state = !reachable ? "unreachable" : member->diverged ? "needs a rewind" :
 		member->recovering ? "recovering" : member->member.left_out ? "out of sync" :
 		http_member_lacks_stream(snapshot, live, index) ? "waits" :
-		member->data_age_us > 0 ? "replays its WAL late" : states[role];
+		member->report.data_age_us > 0 ? "replays its WAL late" : states[role];
 
 	http_buf_append(body, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\">");
 	http_buf_append_html_escaped(body, member->member.name);
@@ -304,7 +304,8 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 	if (member->member.pg_port != 0)
 		http_buf_printf(body, ":%d", member->member.pg_port);
 	http_buf_printf(body, "</small></th><td role=\"cell\" data-name=\"Role\"><div>%s</div></td>",
-					member->is_leader ? "leader" : member->data_age_us > 0 ? "delayed standby" :
+					member->is_leader ? "leader" :
+					member->report.data_age_us > 0 ? "delayed standby" :
 					!reachable && member->member.kind == QUORUM_VOTER ? "unknown" :
 					kinds[member->member.kind]);
 	http_buf_printf(body, "<td role=\"cell\" data-name=\"State\"><div class=\"%s\">%s</div></td><td role=\"cell\" data-name=\"Behind\">",

@@ -8,7 +8,7 @@
  * A TLS connection is closed when its key is no longer accepted.  Connections in clear text survive
  * a change of the file as long as it has any format 1 secret.  To detect a mismatch before
  * connections have to be reopened, each node advertises a fingerprint of its current secret
- * (QuorumFacts.secret).
+ * (QuorumReport.secret).
  *
  * A member that was removed while it was down may still use a retired secret.  To tell it that it
  * was removed (rule M8; see transport_handshake.c), we retain a key derived from each secret.  The

@@ -125,7 +125,7 @@ pgq_features_before_promote(void)
 
 /*
  * Return how much of the leader's working set this server has cached, as a value for
- * QuorumFacts.warm.
+ * QuorumReport.warm.
  */
 uint8
 pgq_features_prewarm_level(void)

@@ -86,8 +86,8 @@ driver_read_facts(void *arg, QuorumEvent *facts)
 	facts->u.facts.phase = QUORUM_PHASE_STANDBY;
 	facts->u.facts.fence_term = fence_term;
 	facts->u.facts.sync_ready = true;
-	facts->u.facts.secret = pgq_transport_secret_fingerprint();
-	facts->u.facts.space_low = !settings.deputy && witness_disk_is_full();
+	facts->u.facts.report.secret = pgq_transport_secret_fingerprint();
+	facts->u.facts.report.space_low = !settings.deputy && witness_disk_is_full();
 	facts->u.facts.copy = find_running_copy();
 	facts->u.facts.reason = settings.reason;
 	return true;
@@ -468,7 +468,7 @@ static void
 look_at_disk(void)
 {
 	if (settings.deputy ? find_running_copy() != node.facts.copy :
-		witness_disk_is_full() != node.facts.space_low)
+		witness_disk_is_full() != node.facts.report.space_low)
 		drive_facts();
 }
 

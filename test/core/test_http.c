@@ -228,17 +228,17 @@ test_health(void)
 	test_claim(answers("/replica?lag=-1 /replica?lag=much /replica?lag=2XB /replica?lag= /replica?lag=.",
 					   "200 200 200 200 200") && answers("/readiness?lag=much&mode=x", "200"),
 			   "what is no size is no limit, as with Patroni");
-	snapshot.view.members[1].late = true;
+	snapshot.view.members[1].report.late = true;
 	test_claim(answers("/replica /read-only /quorum /replica?replication_state=streaming /replica?lag=2kB /health",
 					   "503 503 503 503 200 200"), "readers who do not say how old data may be do not get a late member");
-	snapshot.view.members[1].late = false;
-	snapshot.view.members[1].read_obstacle = QUORUM_READS_PAUSED;
+	snapshot.view.members[1].report.late = false;
+	snapshot.view.members[1].report.read_obstacle = QUORUM_READS_PAUSED;
 	test_claim(answers("/replica /read-only /replica?lag=2kB /readiness", "503 503 200 200"),
 			   "a standby with paused replay passes only a check with a lag limit");
-	snapshot.view.members[1].read_obstacle = QUORUM_READS_EXCLUDED;
+	snapshot.view.members[1].report.read_obstacle = QUORUM_READS_EXCLUDED;
 	test_claim(answers("/replica /read-only /quorum /replica?lag=2kB /health /readiness", "503 503 503 503 200 200"),
 			   "a standby that is excluded from reads is still healthy and ready");
-	snapshot.view.members[1].read_obstacle = QUORUM_READS_FIT;
+	snapshot.view.members[1].report.read_obstacle = QUORUM_READS_FIT;
 	snapshot.view.members[0].heard = false;
 	test_claim(answers("/replica /replica?lag=2kB", "503 503"), "a standby must hear its leader");
 	snapshot.view.members[0].heard = true;

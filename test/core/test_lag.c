@@ -120,7 +120,7 @@ test_earlier_timeline(void)
 	(void) test_message(&host, &ack);
 	test_claim(reports(3, UNKNOWN, UNKNOWN), "... even if a message without a replay position then has the new timeline");
 	ack = reply(3, 1, 900);
-	ack.source = 1;
+	ack.report.source = 1;
 	(void) test_message(&host, &ack);
 	test_claim(reports(3, 200, UNKNOWN), "... unless the member streams, and so is catching up");
 	ack = reply(3, 2, 1100);
@@ -136,8 +136,8 @@ test_delayed_standby(void)
 
 	lead();
 	ack = reply(3, 2, 1100);
-	ack.late = true;
-	ack.data_age_us = quorum_lag_encode_data_age(3600 * SECOND);
+	ack.report.late = true;
+	ack.report.data_age_us = quorum_lag_encode_data_age(3600 * SECOND);
 	(void) test_message(&host, &ack);
 	pass_time(SECOND);
 	flush(1200);
@@ -221,7 +221,7 @@ test_heartbeat_age(void)
 	follow();
 	pass_time(100 * MS);
 	beat = heartbeat(2, 1, 1000, 1000);
-	beat.gossip[0].data_age_us = quorum_lag_encode_data_age(SECOND);
+	beat.gossip[0].report.data_age_us = quorum_lag_encode_data_age(SECOND);
 	host.now.boot += 60 * SECOND;
 	(void) test_message(&host, &beat);
 	test_claim(reports(1, UNKNOWN, 60 * SECOND), "a heartbeat from before a suspension of the host is old");

@@ -82,7 +82,7 @@ answers(QuorumLsn flush, QuorumNodeId successor)
 		QuorumMessage ack = test_ack(&host, id, host.node.hard.term, flush);
 
 		ack.ordered = id == 3 ? successor : QUORUM_NO_NODE;
-		ack.space_low = disk_is_full;
+		ack.report.space_low = disk_is_full;
 		ack.recovering = id == 3 && third_is_rewinding;
 		if (ack.recovering)
 			ack.position = (QuorumWalPos) {0, 0};

@@ -22,7 +22,7 @@ acknowledge(uint64_t second, uint64_t third)
 		ack.pg_port = 5432;
 		ack.minor = QUORUM_FORMAT_MINOR;
 		ack.trial = true;
-		ack.slots = id == 2 ? second : third;
+		ack.report.slots = id == 2 ? second : third;
 		(void) test_message(&host, &ack);
 	}
 }
@@ -33,7 +33,7 @@ lead(uint64_t second, uint64_t third)
 	test_host_init(&host, 3);
 	host.node.config.take_back_us = 0;
 	test_become_leader(&host);
-	host.facts.slots = SLOTS;
+	host.facts.report.slots = SLOTS;
 	test_be_primary(&host, 2000);
 	acknowledge(second, third);
 	(void) test_tick_at(&host, host.now.mono);
@@ -91,7 +91,7 @@ planned(void)
 
 	lead(SLOTS, SLOTS);
 	(void) hand_over(second, true);
-	host.facts.slots = SLOTS + 1;
+	host.facts.report.slots = SLOTS + 1;
 	host.facts.wal_held = true;
 	(void) test_facts(&host);
 	(void) run_for(LEASE, SLOTS, SLOTS);
@@ -107,7 +107,7 @@ lead_with_fault(QuorumDegradation fault, bool space_low)
 {
 	lead(0, 0);
 	host.facts.lacks = fault;
-	host.facts.space_low = space_low;
+	host.facts.report.space_low = space_low;
 	(void) test_facts(&host);
 }
 
@@ -169,7 +169,7 @@ stands_after(bool own_lacks, bool other_lacks)
 	test_host_start(&host, 3);
 	message = test_from(&host, 3, QUORUM_MSG_HEARTBEAT, 1);
 	message.gate_open = true;
-	message.slots = SLOTS;
+	message.report.slots = SLOTS;
 	message.gossip_count = 2;
 	for (int i = 0; i < 2; i++)
 	{

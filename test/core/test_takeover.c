@@ -111,7 +111,7 @@ asks(void)
 			   "its site votes, the other one does not any more (F7)");
 	test_be_primary(&host, 2000);
 	ack = test_ack(&host, 5, host.node.hard.term, 2000);
-	ack.late = true;
+	ack.report.late = true;
 	(void) test_message(&host, &ack);
 	wait_us(LEASE / 4);
 	wait_us(LEASE / 4);

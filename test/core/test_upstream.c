@@ -28,7 +28,7 @@ begin(void)
 		member->member.kind = i < 2 ? QUORUM_VOTER : QUORUM_LEARNER;
 		memcpy(member->member.site, i < 2 ? "east" : "west", sizeof("west"));
 		member->heard = true;
-		member->passes_on = i > 0;
+		member->report.passes_on = i > 0;
 		member->position = (QuorumWalPos) {2, 1000};
 	}
 }
@@ -54,7 +54,7 @@ try_choice(void)
 	test_claim(is(1, 3, 3), "I1: one of the other site does, the others stream from that one");
 	view.members[4].position.lsn++;
 	test_claim(is(5, 5, 1), "it is the one with most WAL");
-	view.members[3].source = 1;
+	view.members[3].report.source = 1;
 	test_claim(is(4, 1, 4), "I2: but for one that streams from the leader already");
 	view.leader = 2;
 	test_claim(is(4, 2, 4), "... or did from the last leader");
@@ -66,7 +66,7 @@ static void
 try_unfit(void)
 {
 	begin();
-	view.members[2].source = 1;
+	view.members[2].report.source = 1;
 	view.members[2].heard = false;
 	test_claim(upstream_of(4) == 1 && upstream_of(5) == 4, "one that is not heard is replaced");
 	view.members[2].heard = true;
@@ -89,7 +89,7 @@ try_alone(void)
 	test_claim(upstream_of(5) == 1, "who can reach none streams from the leader");
 	begin();
 	for (int i = 0; i < view.member_count; i++)
-		view.members[i].passes_on = false;
+		view.members[i].report.passes_on = false;
 	test_claim(is(1, 1, 1), "members of earlier releases stream from the leader");
 	begin();
 	view.members[4].member.becomes = QUORUM_VOTER;
@@ -116,9 +116,9 @@ try_circles(void)
 		{
 			uint64_t	drawn = quorum_random_next(&dice);
 
-			view.members[i].source = (QuorumNodeId) (drawn % 6);
+			view.members[i].report.source = (QuorumNodeId) (drawn % 6);
 			view.members[i].heard = (drawn >> 8) % 4 != 0;
-			view.members[i].passes_on = (drawn >> 16) % 4 != 0;
+			view.members[i].report.passes_on = (drawn >> 16) % 4 != 0;
 			view.members[i].position.lsn += (drawn >> 24) % 3;
 		}
 		for (QuorumNodeId id = 3; id < 6; id++)

@@ -40,6 +40,21 @@ sample_set(QuorumMemberSet *set, bool full)
 	}
 }
 
+static void
+sample_report(QuorumReport *report)
+{
+	report->late = fuzz_some(0, 1) == 1;
+	report->source = (QuorumNodeId) fuzz_some(0, 15);
+	report->passes_on = fuzz_some(0, 1) == 1;
+	report->foreign_certificate = fuzz_some(0, 1) == 1;
+	report->cluster_formed = fuzz_some(0, 1) == 1;
+	report->read_obstacle = (uint8_t) fuzz_some(0, 255);
+	report->replay_state = (uint8_t) fuzz_some(0, 255);
+	report->slots = fuzz_some(0, UINT64_MAX);
+	report->warm = fuzz_some(0, 255);
+	report->data_age_us = (QuorumTime) fuzz_some(0, INT64_MAX);
+}
+
 /* Fields that a type does not send are not read either: fill them all. */
 void
 sample_message(QuorumMessage *message, QuorumMessageType type, bool full)
@@ -58,16 +73,24 @@ sample_message(QuorumMessage *message, QuorumMessageType type, bool full)
 	message->sent_at = (QuorumTime) fuzz_some(0, INT64_MAX);
 	message->lease_us = (QuorumTime) fuzz_some(0, INT64_MAX);
 	message->careful_until = (QuorumTime) fuzz_some(0, INT64_MAX);
-	message->late = fuzz_some(0, 1) == 1;
 	message->gate_open = fuzz_some(0, 1) == 1;
 	message->quorum_lsn = fuzz_some(0, UINT64_MAX);
 	message->gossip_count = full ? QUORUM_MAX_NODES : (int) fuzz_some(0, 2);
 	for (int i = 0; i < message->gossip_count; i++)
-		message->gossip[i] = (QuorumGossip) {(QuorumNodeId) i, (uint8_t) fuzz_some(0, 255),
-			message->position, fuzz_some(0, UINT64_MAX), fuzz_some(0, 1) == 1,
-			fuzz_some(0, 1) == 1, (QuorumNodeId) fuzz_some(0, 15), fuzz_some(0, 1) == 1,
-			(uint8_t) fuzz_some(0, 255), fuzz_some(0, 1) == 1, (QuorumTime) fuzz_some(0, INT64_MAX),
-			(QuorumTime) fuzz_some(0, INT64_MAX), (uint8_t) fuzz_some(0, 255)};
+	{
+		QuorumGossip *gossip = &message->gossip[i];
+
+		gossip->id = (QuorumNodeId) i;
+		gossip->priority = (uint8_t) fuzz_some(0, 255);
+		gossip->position = message->position;
+		gossip->replay_lsn = fuzz_some(0, UINT64_MAX);
+		gossip->recovering = fuzz_some(0, 1) == 1;
+		gossip->deputy = fuzz_some(0, 1) == 1;
+		gossip->lacks = (QuorumDegradation) fuzz_some(0, 1);
+		gossip->heard_ago_us = (QuorumTime) fuzz_some(0, INT64_MAX);
+		sample_report(&gossip->report);
+	}
+	sample_report(&message->report);
 	message->bound.max_lag_us = (QuorumTime) fuzz_some(0, INT64_MAX);
 	message->bound.timeout_us = (QuorumTime) fuzz_some(0, INT64_MAX);
 	message->bound.count = full ? QUORUM_MAX_SITES : (int) fuzz_some(0, 2);
@@ -77,17 +100,8 @@ sample_message(QuorumMessage *message, QuorumMessageType type, bool full)
 		message->bound.sites[i].lag_us = (QuorumTime) fuzz_some(0, INT64_MAX);
 		message->bound.sites[i].given_up_at = (QuorumTime) fuzz_some(0, INT64_MAX);
 	}
-	message->source = (QuorumNodeId) fuzz_some(0, 15);
-	message->passes_on = fuzz_some(0, 1) == 1;
-	message->foreign_certificate = fuzz_some(0, 1) == 1;
-	message->cluster_formed = fuzz_some(0, 1) == 1;
 	message->trial = fuzz_some(0, 1) == 1;
 	message->copy = (QuorumCopy) fuzz_some(QUORUM_COPY_NONE, QUORUM_COPY_CLONE);
-	message->read_obstacle = (uint8_t) fuzz_some(0, 255);
-	message->replay_state = (uint8_t) fuzz_some(0, 255);
-	message->slots = fuzz_some(0, UINT64_MAX);
-	message->warm = fuzz_some(0, 255);
-	message->data_age_us = (QuorumTime) fuzz_some(0, INT64_MAX);
 	message->stream_term = (QuorumTerm) fuzz_some(0, UINT32_MAX);
 	message->stream_flush = fuzz_some(0, UINT64_MAX);
 	message->priority = (uint8_t) fuzz_some(0, 255);

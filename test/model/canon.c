@@ -109,7 +109,7 @@ canon_peer(const QuorumNode *node, QuorumPeer *peer)
 	peer->beat_acked = peer->promised = false;
 	peer->clock = peer->clock_offset = 0;
 	peer->priority = 0;
-	peer->read_obstacle = 0;
+	peer->report.read_obstacle = 0;
 	peer->replay_lsn = peer->received_lsn = peer->replay_max = 0;
 	peer->replayed_at = 0;
 	peer->gossip_heard_at = peer->lost_at = 0;

@@ -141,7 +141,7 @@ sim_lacks_facts(const SimNode *node, QuorumFacts *facts)
 	facts->pages_ahead = node->lacks == QUORUM_DEGRADED_DAMAGE && node->index % 2 == 0;
 	/* A member that cannot stream from some peer never completes its test as a successor (G9). */
 	facts->tested_for = node->refuses != 0 ? 0 : QUORUM_DEGRADED_CURABLE;
-	facts->slots = node->slots;
+	facts->report.slots = node->slots;
 	facts->wal_unheld = node->unheld && node->phase == QUORUM_PHASE_PRIMARY;
 	for (int i = 0; i < SIM_NODES; i++)
 	{

@@ -30,9 +30,9 @@ sim_upstream_facts(const Sim *sim, const SimNode *node, QuorumFacts *facts)
 {
 	if (!sim->options.sites)
 		return;
-	facts->source = node->stream.state == SIM_STREAM_LIVE ?
-		(QuorumNodeId) node->stream.source + 1 : node->facts_told.source;
-	facts->passes_on = node->phase == QUORUM_PHASE_STANDBY && !node->replaying;
+	facts->report.source = node->stream.state == SIM_STREAM_LIVE ?
+		(QuorumNodeId) node->stream.source + 1 : node->facts_told.report.source;
+	facts->report.passes_on = node->phase == QUORUM_PHASE_STANDBY && !node->replaying;
 }
 
 /*

@@ -65,9 +65,9 @@ pgq_check_worker_hash_state(const QuorumView *view)
 	uint32		hash = hash_combine(view->term, view->leader);
 
 	for (const QuorumMemberView *m = view->members; m < view->members + view->member_count; m++)
-		hash = hash_combine(hash, murmurhash32(m->read_obstacle << 3 | m->member.left_out << 2 |
-											   m->heard << 1 |
-											   (m->replay_state == QUORUM_LAG_PAUSED)));
+		hash = hash_combine(hash, murmurhash32(m->report.read_obstacle << 3 |
+											   m->member.left_out << 2 | m->heard << 1 |
+											   (m->report.replay_state == QUORUM_LAG_PAUSED)));
 	return hash;
 }
 

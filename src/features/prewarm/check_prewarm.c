@@ -16,7 +16,8 @@ void
 pgq_check_successor_prewarm_percent(PgqReportFinding found, const QuorumView *view)
 {
 	const QuorumMemberView *successor = quorum_view_find(view, view->outlook.heir);
-	int			percent = successor == NULL ? -1 : pgq_prewarm_level_to_percent(successor->warm);
+	int			percent = successor == NULL ? -1 :
+		pgq_prewarm_level_to_percent(successor->report.warm);
 
 	if (view->role == QUORUM_ROLE_LEADER && percent >= 0)
 		found("ok", pg_atomic_read_u32(&pgq_prewarm->pages_truncated) == 0 ? NULL :

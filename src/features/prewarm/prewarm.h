@@ -63,7 +63,7 @@ extern void pgq_prewarm_wal_log_final_vacuum_stats(void);
 extern void pgq_prewarm_switchover_target_and_wait(const char *successor, uint64 deadline);
 
 /*
- * A standby's prewarm level (QuorumFacts.warm) tells how much of the data cached on the leader it
+ * A standby's prewarm level (QuorumReport.warm) tells how much of the data cached on the leader it
  * has in memory too.  The level is 0 if unknown, otherwise 1 plus that percentage.
  * PGQ_PREWARM_LOADING is ORed into it while the standby is still reading pages.
  */

@@ -177,7 +177,7 @@ successor_has_page_list(const QuorumView *view)
 {
 	const QuorumMemberView *successor = quorum_view_find(view, view->outlook.heir);
 
-	return successor == NULL || successor->warm != 0;
+	return successor == NULL || successor->report.warm != 0;
 }
 
 /*
@@ -283,7 +283,7 @@ find_successor(const QuorumView *view, const char *name)
 static bool
 has_finished_prewarm(const QuorumMemberView *member, XLogRecPtr list)
 {
-	return member->replay_lsn >= list && (member->warm & PGQ_PREWARM_LOADING) == 0;
+	return member->replay_lsn >= list && (member->report.warm & PGQ_PREWARM_LOADING) == 0;
 }
 
 /*
@@ -321,12 +321,12 @@ pgq_prewarm_switchover_target_and_wait(const char *successor, uint64 deadline)
 		if (pgq_now_mono() >= until)
 		{
 			ereport(NOTICE,
-					(pgq_prewarm_level_to_percent(member->warm) < 0 ?
+					(pgq_prewarm_level_to_percent(member->report.warm) < 0 ?
 					 errmsg("member \"%s\" has not reported the state of its cache; starting the switchover",
 							member->member.name) :
 					 errmsg("member \"%s\" has cached %d %% of the pages that the leader uses; "
 							"starting the switchover",
-							member->member.name, pgq_prewarm_level_to_percent(member->warm)),
+							member->member.name, pgq_prewarm_level_to_percent(member->report.warm)),
 					 errhint("The member did not finish warming its cache in time. A switchover waits "
 							 "for at most quorum.warm_up_timeout, and for at most half of its own "
 							 "timeout. Increase these limits to give the member more time.")));

@@ -184,7 +184,7 @@ build_plan_steps(RollingPlan *plan)
 		 */
 		for (int i = 0; i < plan->view->member_count; i++)
 			plan->included[i] |= plan->view->members[i].member.kind != QUORUM_WITNESS &&
-				!plan->view->members[i].late;
+				!plan->view->members[i].report.late;
 		successor = choose_successor(plan);
 		only_voter = pgq_rolling_is_only_voter(plan->view);
 	}

@@ -476,7 +476,7 @@ get_restart_blocker(const QuorumMemberView *member)
 	if (reason != NULL && pgq_now_mono() - checked_at < RETRY_INTERVAL_US)
 		return reason;
 	begin_spi_transaction();
-	reason = pgq_member_describe_running_backup_or_undo(&member->member, member->late);
+	reason = pgq_member_describe_running_backup_or_undo(&member->member, member->report.late);
 	commit_spi_transaction();
 	checked_at = pgq_now_mono();
 	return reason;
@@ -513,7 +513,7 @@ start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *m
 		blocker = reason;
 		step->checkpoint_lsn = InvalidXLogRecPtr;	/* it will be too old */
 	}
-	else if ((member->is_self || member->late || prepare_standby_restart(step, member)) &&
+	else if ((member->is_self || member->report.late || prepare_standby_restart(step, member)) &&
 			 (blocker = get_restart_blocker(member)) == NULL)
 	{
 		/*
@@ -521,7 +521,7 @@ start_step_if_safe(Step *step, const QuorumView *view, const QuorumMemberView *m
 		 * restart that it still does.  Skip this for a delayed standby: if a password is changed in
 		 * the meantime, the standby will not have replayed that, and the second check would fail.
 		 */
-		if (!member->is_self && !member->late && !step->lowers_limits &&
+		if (!member->is_self && !member->report.late && !step->lowers_limits &&
 			member_accepts_clients(member, reason))
 			strlcat(boot_nonce, ACCEPTED_CLIENTS_MARK, sizeof(boot_nonce));
 		update_step_state(step, "restarting", boot_nonce, NULL);

@@ -324,7 +324,7 @@ pgq_member_has_pending_restart(const QuorumMember *member)
 static bool
 is_canary_candidate(const QuorumView *view, const QuorumMemberView *member)
 {
-	return !member->is_self && member->heard && !member->late && !member->recovering &&
+	return !member->is_self && member->heard && !member->report.late && !member->recovering &&
 		member->member.kind != QUORUM_WITNESS && member->member.pg_port != 0 &&
 		member->stream_term == view->term;
 }

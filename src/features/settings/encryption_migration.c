@@ -323,7 +323,7 @@ pgq_migration_test_members(const QuorumView *view)
 		const char *conninfo;
 		const char *replication;
 
-		if (member->member.kind == QUORUM_WITNESS || member->late)
+		if (member->member.kind == QUORUM_WITNESS || member->report.late)
 			continue;
 		conninfo = pgq_conninfo_for_member_sql_session(&member->member,
 													   get_database_name(MyDatabaseId),

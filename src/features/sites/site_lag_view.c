@@ -32,7 +32,7 @@ site_most_advanced_member(const QuorumView *view, const QuorumMemberView *member
 	{
 		const QuorumMemberView *other = &view->members[i];
 
-		if (strcmp(other->member.site, member->member.site) != 0 || other->late ||
+		if (strcmp(other->member.site, member->member.site) != 0 || other->report.late ||
 			!quorum_is_remote_site_learner(view, &other->member))
 			continue;
 		if (best == NULL && other != member)

@@ -105,7 +105,7 @@ check_preferred_member_has_slots(PgqReportFinding report, const QuorumView *view
 	if (lacking != NULL)
 		report("warning", psprintf("This member is the preferred leader, but failback waits until "
 								   "it has a copy of %s.",
-								   pgq_failover_slots_missing_names(lacking->slots)),
+								   pgq_failover_slots_missing_names(lacking->report.slots)),
 			   "A new slot is ready within seconds. If the slot is unused, drop it on the leader: SELECT pg_drop_replication_slot('NAME')",
 			   "a logical replication slot prevents \"%s\" from becoming the leader", lacking->member.name);
 }
@@ -136,7 +136,7 @@ pgq_check_logical_slots_survive_failover(PgqReportFinding report, const QuorumVi
 		return;
 	}
 	lacking = pgq_switchover_find_target_if_all_lack_slots(view, "");
-	missing = lacking != NULL ? pgq_failover_slots_missing_names(lacking->slots) : NULL;
+	missing = lacking != NULL ? pgq_failover_slots_missing_names(lacking->report.slots) : NULL;
 	if (missing == NULL)
 		report("ok", NULL, NULL, "a standby has every logical replication slot");
 	else

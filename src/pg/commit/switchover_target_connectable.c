@@ -183,14 +183,14 @@ pgq_switchover_wait_for_slots(const char *name, uint64 until)
 			return true;
 		pgq_latch_sleep(POLL_MS);
 	}
-	missing = pgq_failover_slots_missing_names(lacking->slots);
+	missing = pgq_failover_slots_missing_names(lacking->report.slots);
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("member \"%s\" does not have logical replication slot %s yet",
 					lacking->member.name, missing != NULL ? missing : "of this leader"),
 			 errdetail("After a switchover, the subscriber that uses the slot could not continue, "
 					   "and would have to copy its tables again."),
-			 lacking->slots == PGQ_SLOTS_SYNC_DISABLED ?
+			 lacking->report.slots == PGQ_SLOTS_SYNC_DISABLED ?
 			 errhint("The configuration of that member prevents it from copying slots. Set "
 					 "wal_level = logical and hot_standby = on there. " SKIP_CHECK_HINT, lacking->member.name) :
 			 errhint("Try again in a few seconds. If the slot is unused, drop it. " SKIP_CHECK_HINT, lacking->member.name)));

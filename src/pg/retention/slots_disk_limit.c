@@ -340,7 +340,7 @@ log_slot_invalidation(const QuorumView *view, const RetainingSlot *retaining,
 static bool
 standby_needs_checkpoint(const QuorumView *view, const QuorumMemberView *member)
 {
-	return member->heard && member->space_low && !member->late &&
+	return member->heard && member->report.space_low && !member->report.late &&
 		member->stream_term == view->term && member->replay_lsn >= GetRedoRecPtr();
 }
 
@@ -359,7 +359,7 @@ is_checkpoint_due_for_standbys(const QuorumView *view, bool wrote_enough)
 
 	for (int i = 0; i < view->member_count; i++)
 	{
-		any = any || (view->members[i].heard && view->members[i].space_low &&
+		any = any || (view->members[i].heard && view->members[i].report.space_low &&
 					  view->members[i].member.kind != QUORUM_WITNESS);
 		due = due || standby_needs_checkpoint(view, &view->members[i]);
 	}

@@ -96,7 +96,7 @@ pgq_slotsync_is_configured_on_any_voter(void)
 
 		if (member->is_self || member->member.kind != QUORUM_VOTER || !member->heard)
 			continue;
-		if (member->slots != PGQ_SLOTS_SYNC_DISABLED)
+		if (member->report.slots != PGQ_SLOTS_SYNC_DISABLED)
 			return true;
 		any = false;
 	}
@@ -128,7 +128,7 @@ pgq_has_slots_to_copy(void)
 }
 
 /*
- * Compute the value that this member reports as QuorumFacts.slots: the sum of the name hashes of
+ * Compute the value that this member reports as QuorumReport.slots: the sum of the name hashes of
  * its usable failover slots.  A standby that cannot synchronize slots reports
  * PGQ_SLOTS_SYNC_DISABLED.
  */

@@ -338,10 +338,10 @@ any_member_lacks_slots(uint64 *reports)
 		const QuorumMemberView *member = &view.members[i];
 
 		if (member->is_self || !member->heard || member->member.kind == QUORUM_WITNESS ||
-			member->stream_term != view.term || member->slots == PGQ_SLOTS_SYNC_DISABLED)
+			member->stream_term != view.term || member->report.slots == PGQ_SLOTS_SYNC_DISABLED)
 			continue;
-		lacks |= member->slots != view.slots;
-		*reports = *reports * 31 + member->slots + member->member.id;
+		lacks |= member->report.slots != view.slots;
+		*reports = *reports * 31 + member->report.slots + member->member.id;
 	}
 	return lacks && view.slots != 0;
 }

@@ -155,7 +155,7 @@ collect_member_stats(const HttpSnapshot *snapshot, const QuorumMemberView *membe
 		to->wal_seconds = wal.seconds;
 
 		/* A stalled walsender keeps its state after the member has given up the stream. */
-		if (!member->heard || member->read_obstacle != QUORUM_READS_NOT_STREAMING)
+		if (!member->heard || member->report.read_obstacle != QUORUM_READS_NOT_STREAMING)
 			to->walsender_state = find_walsender_state(pgq_slots_owner(member->member.id));
 	}
 	to->needs_wal = !member->is_self && !snapshot->server.recovery && snapshot->view.gate_open;

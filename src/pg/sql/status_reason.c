@@ -557,7 +557,8 @@ pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member,
 	*reason = (QuorumReason) {0};
 	if (release == QUORUM_RELEASE_OUTDATED)
 		pgq_reason_set(reason, PGQ_PROBLEM_OUTDATED, PGQ_OUTDATED_TEXT);
-	else if (release != QUORUM_RELEASE_SAME && member->member.pg_port == 0 && !member->space_low)
+	else if (release != QUORUM_RELEASE_SAME && member->member.pg_port == 0 &&
+			 !member->report.space_low)
 		pgq_reason_set(reason, PGQ_PROBLEM_OTHER, release == QUORUM_RELEASE_PREVIOUS ?
 					   PGQ_WITNESS_RELEASE_TEXT QUORUM_PREVIOUS_RELEASE :
 					   PGQ_WITNESS_RELEASE_TEXT "later than " PGQ_VERSION);
@@ -572,7 +573,8 @@ pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member,
 		pgq_reason_set(reason, PGQ_PROBLEM_UNREACHABLE, PGQ_NOT_HEARD_TEXT "has to be cloned %s", when);
 	else if (unfit != NULL)
 		pgq_reason_set(reason, member->member.kind == QUORUM_WITNESS && member->heard &&
-					   member->space_low ? PGQ_PROBLEM_DISK_FULL : PGQ_PROBLEM_OTHER, "%s", unfit);
+					   member->report.space_low ? PGQ_PROBLEM_DISK_FULL : PGQ_PROBLEM_OTHER,
+					   "%s", unfit);
 	else if (member->is_self || (view->paused_until != 0 && !member->is_leader))
 		describe_pause(view, reason);
 	return is_empty(reason) ? NULL : reason->text;

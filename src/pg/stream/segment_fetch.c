@@ -70,7 +70,7 @@ pgq_fetch_wal_segment_from_any_member(const char *name, const char *purpose)
 		const QuorumMemberView *member = &view.members[i];
 
 		if (!member->is_self && member->heard && member->member.kind != QUORUM_WITNESS &&
-			!member->late && fetch_segment_from_member(&member->member, name))
+			!member->report.late && fetch_segment_from_member(&member->member, name))
 		{
 			ereport(LOG,
 					(errmsg("quorum: fetched WAL segment \"%s\" from %s because %s needs it", name,

@@ -107,8 +107,8 @@ is_away(const QuorumMemberView *member)
 static bool
 streams_elsewhere(const QuorumMemberView *member)
 {
-	return member->heard && member->source != QUORUM_NO_NODE &&
-		!pgq_follow_id_is_leader_or_no_leader(member->source);
+	return member->heard && member->report.source != QUORUM_NO_NODE &&
+		!pgq_follow_id_is_leader_or_no_leader(member->report.source);
 }
 
 /* As KeepLogSeg() counts. */

@@ -99,13 +99,13 @@ pgq_certificate_on_peer_message(const QuorumMessage *message)
 	if (message->type == QUORUM_MSG_HEARTBEAT && message->from == view->leader)
 	{
 		memset(confirmed, 0, sizeof(confirmed));
-		set_verification(!message->foreign_certificate && !own_is_foreign);
+		set_verification(!message->report.foreign_certificate && !own_is_foreign);
 	}
 	else if (message->type == QUORUM_MSG_HEARTBEAT_ACK && view->leader == view->node_id)
 	{
 		confirmed[sender - view->members] =
-			message->foreign_certificate ? QUORUM_NO_NODE : message->from;
-		if (message->foreign_certificate)
+			message->report.foreign_certificate ? QUORUM_NO_NODE : message->from;
+		if (message->report.foreign_certificate)
 			set_verification(false);
 	}
 }
@@ -122,5 +122,5 @@ pgq_certificate_add_to_facts(QuorumFacts *facts)
 
 	if (leads && verification_is_off && !own_is_foreign && all_members_confirmed(view))
 		set_verification(true);
-	facts->foreign_certificate = leads ? verification_is_off : own_is_foreign;
+	facts->report.foreign_certificate = leads ? verification_is_off : own_is_foreign;
 }

@@ -276,13 +276,13 @@ collect_standby_wal_facts(QuorumFacts *facts, const PgqStreamReport *report)
 		(report->written.tli != 0 && report->needed.tli == 0) ||
 		pgq_data_consistent();
 	facts->lacked_checkpoint = report->lacked_checkpoint;
-	facts->late = pgq_shared->is_delayed;
-	if (!facts->late)
+	facts->report.late = pgq_shared->is_delayed;
+	if (!facts->report.late)
 	{
 		facts->acked_record_end = report->acked_record_end;
 		return;
 	}
-	facts->data_age_us = quorum_lag_encode_data_age(pgq_features_delayed_data_age_us());
+	facts->report.data_age_us = quorum_lag_encode_data_age(pgq_features_delayed_data_age_us());
 	facts->replay_tli = facts->position.tli;
 	facts->replay_lsn = facts->position.lsn;
 }
@@ -306,7 +306,7 @@ collect_primary_wal_facts(QuorumFacts *facts)
 static bool
 can_cascade_wal(const QuorumFacts *facts)
 {
-	return facts->phase == QUORUM_PHASE_STANDBY && facts->consistent && !facts->late &&
+	return facts->phase == QUORUM_PHASE_STANDBY && facts->consistent && !facts->report.late &&
 		!facts->diverged && EnableHotStandby && max_wal_senders > 0 && max_replication_slots > 0 &&
 		pg_atomic_read_u32(&pgq_shared->rewind_begun) == 0;
 }
@@ -326,7 +326,7 @@ find_read_obstacle(const QuorumFacts *facts)
 		return QUORUM_READS_NOT_STREAMING;
 	if (!pgq_serve_reads)
 		return QUORUM_READS_EXCLUDED;
-	if (facts->late)
+	if (facts->report.late)
 		return QUORUM_READS_DELAYED;
 	if (GetRecoveryPauseState() != RECOVERY_NOT_PAUSED)
 		return QUORUM_READS_PAUSED;
@@ -381,8 +381,8 @@ collect_stream_facts(QuorumFacts *facts, const PgqStreamReport *report)
 		facts->stream_flush = report->acked_flush;
 	}
 	facts->incomplete_bytes = count_incomplete_bytes(facts, report);
-	facts->read_obstacle = (uint8_t) find_read_obstacle(facts);
-	facts->replay_state = (uint8_t) pgq_replay_find_state(facts);
+	facts->report.read_obstacle = (uint8_t) find_read_obstacle(facts);
+	facts->report.replay_state = (uint8_t) pgq_replay_find_state(facts);
 }
 
 /*
@@ -403,7 +403,7 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	facts->rewind_begun = rewind_begun;
 
 	/* The last step of a handover must see a slot that was created a moment before (rule T8). */
-	facts->slots = pgq_wal_writes_are_blocked() ? pgq_failover_slots_hash() :
+	facts->report.slots = pgq_wal_writes_are_blocked() ? pgq_failover_slots_hash() :
 		pgq_failover_slots_cached_hash();
 
 	/*
@@ -452,7 +452,7 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	facts->fsync_off = !enableFsync || !fullPageWrites ||
 		(facts->phase == QUORUM_PHASE_STANDBY && !pgq_walsync_settled());
 	facts->wal_stalled = facts->phase == QUORUM_PHASE_PRIMARY && wal_flush_is_stalled();
-	facts->space_low = pgq_disk_space_is_low();
+	facts->report.space_low = pgq_disk_space_is_low();
 	facts->postmaster_hangs = postmaster_ignores_signals();
 	if (facts->phase != QUORUM_PHASE_PRIMARY && startup_process_is_hung())
 		facts->postmaster_hangs = true;
@@ -465,8 +465,9 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	facts->postmaster_hangs |= facts->smart_shutdown;
 	facts->sync_ready = true;
 	facts->segment_size = (uint64) wal_segment_size;
-	facts->source = facts->phase == QUORUM_PHASE_PRIMARY ? QUORUM_NO_NODE : report.last_source;
-	facts->passes_on = can_cascade_wal(facts);
+	facts->report.source = facts->phase == QUORUM_PHASE_PRIMARY ? QUORUM_NO_NODE :
+		report.last_source;
+	facts->report.passes_on = can_cascade_wal(facts);
 	facts->occupied = switchover_would_disrupt_work();
 }
 

@@ -107,11 +107,11 @@ collect_health_problems(const QuorumFacts *facts)
 		problems |= QUORUM_DEGRADED_FILES;
 	if (pgq_tablespace_space_is_low())
 		problems |= QUORUM_DEGRADED_TABLESPACE;
-	if (facts->space_low)
+	if (facts->report.space_low)
 		problems |= QUORUM_DEGRADED_SPACE;
 	if (is_primary)
 		return problems;
-	if ((!facts->late && facts->position.lsn > facts->replay_lsn + REPLAY_LAG_MAX_BYTES) ||
+	if ((!facts->report.late && facts->position.lsn > facts->replay_lsn + REPLAY_LAG_MAX_BYTES) ||
 		pg_atomic_read_u32(&pgq_shared->replay_awaits_restart) != 0)
 		problems |= QUORUM_DEGRADED_REPLAY;
 	return problems;

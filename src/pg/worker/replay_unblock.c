@@ -130,7 +130,7 @@ has_apply_delay(void)
 }
 
 /*
- * Return what holds up the replay of this server, for QuorumFacts.replay_state.  The positions and
+ * Return what holds up the replay of this server, for QuorumReport.replay_state.  The positions and
  * the stream in "facts" must be set.  Called in the quorum worker.
  */
 QuorumLagCause
@@ -208,7 +208,7 @@ static void
 track_replay_stall(const QuorumFacts *facts)
 {
 	static XLogRecPtr last;
-	bool		replay_pending = facts->phase == QUORUM_PHASE_STANDBY && !facts->late &&
+	bool		replay_pending = facts->phase == QUORUM_PHASE_STANDBY && !facts->report.late &&
 		facts->position.lsn > facts->replay_lsn + XLOG_BLCKSZ &&
 		GetRecoveryPauseState() == RECOVERY_NOT_PAUSED && !has_apply_delay();
 
@@ -267,7 +267,7 @@ pgq_unblock_replay_for_leader_change(const QuorumFacts *facts, bool leads_next,
 	track_replay_stall(facts);
 
 	/* A delayed standby receives WAL regardless of replay, and never becomes leader. */
-	if (facts->late || facts->phase == QUORUM_PHASE_PRIMARY)
+	if (facts->report.late || facts->phase == QUORUM_PHASE_PRIMARY)
 		return;
 	needed &= !facts->diverged && (leads_next || facts->phase == QUORUM_PHASE_STANDBY);
 

@@ -220,7 +220,7 @@ rebuild_site_list(const QuorumView *view, uint64 now)
 
 		while (index < bound.count && strcmp(bound.sites[index].site, member->site) != 0)
 			index++;
-		if (index < bound.count || index == QUORUM_MAX_SITES || view->members[i].late ||
+		if (index < bound.count || index == QUORUM_MAX_SITES || view->members[i].report.late ||
 			!quorum_is_remote_site_learner(view, member))
 			continue;
 		bound.count++;
@@ -254,14 +254,14 @@ find_site_flush_lsn(const QuorumView *view, const char *site, SiteProgress *last
 	XLogRecPtr	best = InvalidXLogRecPtr;
 
 	if (previous_best != NULL && strcmp(previous_best->member.site, site) == 0 &&
-		!previous_best->late && !previous_best->recovering)
+		!previous_best->report.late && !previous_best->recovering)
 		best = last->flushed;
 	for (int i = 0; i < view->member_count; i++)
 	{
 		const QuorumMemberView *member = &view->members[i];
 		XLogRecPtr	flushed;
 
-		if (strcmp(member->member.site, site) != 0 || member->late)
+		if (strcmp(member->member.site, site) != 0 || member->report.late)
 			continue;
 		flushed = pgq_slots_flushed(member->member.id);
 		if (member->stream_term == view->term)
