@@ -23,7 +23,6 @@ quorum_emit_message(QuorumNode *node, QuorumUpdate *update, QuorumMessageType ty
 	message->term = node->hard.term;
 	message->role = node->role;
 	message->set_id = quorum_removal_term(node) != 0 ? node->removed_by : node->hard.members.id;
-	message->minor = QUORUM_FORMAT_MINOR;
 
 	/* The codec omits these fields if the type lacks them. */
 	message->outage = message->type == QUORUM_MSG_HEARTBEAT ? node->last_outage : node->outage;

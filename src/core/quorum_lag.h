@@ -54,8 +54,6 @@ extern void quorum_lag_take_report(QuorumLagTracker *tracker, const QuorumMessag
 extern QuorumLag quorum_lag_of_member(const QuorumView *view, const QuorumMemberView *member,
 									  QuorumTime now_boot, QuorumLocalWal local);
 
-extern QuorumTime quorum_lag_encode_data_age(QuorumTime age_us);
-
 extern QuorumMemberProgress *quorum_lag_find_progress(QuorumLagTracker *tracker,
 													  const QuorumView *view, QuorumNodeId id);
 

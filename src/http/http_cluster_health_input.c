@@ -27,22 +27,10 @@ static void
 apply_leader_report(const QuorumView *view, const QuorumMemberView *member,
 					PgqMemberHealth *health)
 {
-	QuorumReason report = view->leader_report;
-	const char *text = view->leader_report.text;
-	size_t		length = strlen(member->member.name);
-
-	/* COMPAT 1.9: only the text names the member.  The words of the problem follow. */
-	if (report.kind == QUORUM_REASON_ONLY_TEXT && strncmp(text, member->member.name, length) == 0 &&
-		strspn(text + length, ": ") > 0)
-	{
-		pgq_reason_set(&report, (PgqProblemKind) report.kind, "%s",
-					   text + length + strspn(text + length, ": "));
-		report.member = member->member.id;
-	}
-	if (report.member != member->member.id)
+	if (view->leader_report.member != member->member.id)
 		return;
-	health->reported = text;
-	health->reported_kind = pgq_reason_kind(&report);
+	health->reported = view->leader_report.text;
+	health->reported_kind = pgq_reason_kind(&view->leader_report);
 }
 
 /*

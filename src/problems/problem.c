@@ -65,10 +65,10 @@ const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT] = {
 	[PGQ_PROBLEM_MEMBER_SILENT] = {PGQ_FAILURE,
 		.text = "{member} is running, but does not answer queries from this host: {detail}",
 		.advice = RESTART_ADVICE},
-	[PGQ_PROBLEM_UNELECTABLE] = {PGQ_FAILURE, .text = "{member} " PGQ_UNELECTABLE_TEXT "{: detail}",
-		.reason = PGQ_UNELECTABLE_TEXT},
-	[PGQ_PROBLEM_NO_WAL] = {PGQ_FAILURE, .text = "{member} " PGQ_NO_WAL_TEXT "{: detail}",
-		.reason = PGQ_NO_WAL_TEXT, .advice = "Its server log shows the cause."},
+	[PGQ_PROBLEM_UNELECTABLE] = {PGQ_FAILURE,
+		.text = "{member} cannot become the leader{: detail}"},
+	[PGQ_PROBLEM_NO_WAL] = {PGQ_FAILURE, .text = "{member} receives no WAL{: detail}",
+		.advice = "Its server log shows the cause."},
 
 	[PGQ_PROBLEM_OTHER] = {PGQ_FAILURE, .text = OWN_REASON},
 	[PGQ_PROBLEM_REPLAY_STALLED] = {PGQ_FAILURE, .text = "{member} {detail}",
@@ -255,8 +255,8 @@ pgq_reason_set(QuorumReason *reason, PgqProblemKind kind, const char *format,...
  * COMPAT 1.9: its messages and SQL objects have no kind.  Its members also match our texts, so the
  * words in the column "reason" of the table must not change while this function exists.
  */
-static PgqProblemKind
-kind_of_text(const char *text)
+PgqProblemKind
+pgq_reason_kind_of_text(const char *text)
 {
 	static const char *const own_faults[] = {QUORUM_FSYNC_TEXT, QUORUM_HUNG_TEXT,
 	QUORUM_SMART_STOP_TEXT, QUORUM_HISTORY_TEXT, QUORUM_TERMS_TEXT};
@@ -279,8 +279,6 @@ kind_of_text(const char *text)
 PgqProblemKind
 pgq_reason_kind(const QuorumReason *reason)
 {
-	if (reason->kind == QUORUM_REASON_ONLY_TEXT)
-		return kind_of_text(reason->text);
 	return reason->kind < PGQ_PROBLEM_KIND_COUNT && pgq_problem_types[reason->kind].text != NULL ?
 		(PgqProblemKind) reason->kind : PGQ_PROBLEM_OTHER;
 }

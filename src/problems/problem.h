@@ -133,6 +133,7 @@ extern void pgq_problem_init(PgqProblem *problem, PgqProblemKind kind, const cha
 extern void pgq_reason_set(QuorumReason *reason, PgqProblemKind kind, const char *format,...)
 			__attribute__((format(printf, 3, 4)));
 extern PgqProblemKind pgq_reason_kind(const QuorumReason *reason);
+extern PgqProblemKind pgq_reason_kind_of_text(const char *text);
 
 extern bool pgq_problem_degrades_member(PgqProblemKind kind);
 

@@ -74,12 +74,8 @@
 /* Start of the reason in quorum.members for a witness of another release.  The release follows. */
 #define PGQ_WITNESS_RELEASE_TEXT	"witness: has no data, and runs release "
 
-/* Words after the name of a member in the problem that a leader reports to its standbys. */
-#define PGQ_NO_WAL_TEXT			"receives no WAL"
-
 /* Column why_not of a standby that has no stream, and no error that would explain it. */
 #define PGQ_NOT_CONNECTED_TEXT	"not connected to its upstream server"
-#define PGQ_UNELECTABLE_TEXT	"cannot become the leader"
 
 /* Part of the status reason of a member that reaches no majority.  A number precedes it. */
 #define PGQ_TOO_FEW_VOTERS_TEXT	"are needed to elect a leader"

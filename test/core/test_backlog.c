@@ -23,7 +23,6 @@ acknowledge(uint64_t second_backlog, uint64_t third_backlog)
 
 		ack.pg_port = 5432;
 		ack.ordered = ordered;
-		ack.minor = QUORUM_FORMAT_MINOR;
 		ack.position = (QuorumWalPos) {host.node.hard.term, WAL_END};
 		ack.replay_lsn = WAL_END - (id == 2 ? second_backlog : third_backlog);
 		ack.priority = id == 2 ? 200 : 100;
@@ -313,7 +312,6 @@ ready_to_serve(void)
 {
 	QuorumMessage ack = test_ack(&host, 2, 0, 0);
 
-	ack.minor = QUORUM_FORMAT_MINOR;
 	ack.replay_lsn = WAL_END;
 	ack.trial = true;
 	return ack;

@@ -9,13 +9,12 @@ static uint64_t last_request;
 
 /* Let all followers acknowledge the current member set and all WAL of the leader, node 1. */
 static void
-acknowledge(TestHost *host, uint8_t minor)
+acknowledge(TestHost *host)
 {
 	for (int i = 1; i < host->node.hard.members.count; i++)
 	{
 		QuorumMessage ack = test_ack(host, (QuorumNodeId) i + 1, host->node.hard.term, 2000);
 
-		ack.minor = minor;
 		ack.pg_port = 5432;
 		(void) test_message(host, &ack);
 	}
@@ -31,7 +30,7 @@ lead(TestHost *host, int voters)
 	else
 		test_become_leader(host);
 	test_be_primary(host, 2000);
-	acknowledge(host, QUORUM_FORMAT_MINOR);
+	acknowledge(host);
 }
 
 static QuorumRefusal
@@ -63,7 +62,7 @@ main(void)
 			   host.view.gate_open && !done(&host), "no client commits, and the gate stays open");
 	test_claim(host.calls[0] == 'F' && strchr(host.calls, 'P') > host.calls,
 			   "no client commits before that is written down");
-	acknowledge(&host, QUORUM_FORMAT_MINOR);
+	acknowledge(&host);
 	test_claim(done(&host), "it is done when a majority has stored it");
 	test_claim(host.disk.members.standby_cluster && host.disk.members.turn == 3, "with its turn");
 	test_claim(ask(&host, QUORUM_ADMIN_DEMOTE_CLUSTER, 3) == QUORUM_REFUSAL_NONE && done(&host),
@@ -73,7 +72,7 @@ main(void)
 
 	(void) ask(&host, QUORUM_ADMIN_PROMOTE_CLUSTER, 4);
 	test_claim(!host.view.clients_commit && !done(&host), "clients wait for a majority to store that");
-	acknowledge(&host, QUORUM_FORMAT_MINOR);
+	acknowledge(&host);
 	test_claim(done(&host) && host.view.clients_commit, "then they commit again");
 	test_claim(ask(&host, QUORUM_ADMIN_DEMOTE_CLUSTER, 3) == QUORUM_REFUSAL_STALE_TURN &&
 			   host.view.clients_commit, "a demotion that arrives late has no effect");

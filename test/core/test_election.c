@@ -397,7 +397,6 @@ pre_vote_request(QuorumNodeId from, uint8_t priority)
 
 	request.proposed_term = 2;
 	request.priority = priority;
-	request.minor = QUORUM_FORMAT_MINOR;
 	return request;
 }
 

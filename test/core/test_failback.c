@@ -28,7 +28,6 @@ pass(QuorumTime time, unsigned away)
 			QuorumMessage ack = test_ack(&host, id, host.node.hard.term, host.facts.position.lsn);
 
 			ack.pg_port = 5432;
-			ack.minor = QUORUM_FORMAT_MINOR;
 			ack.recovering = id == 3 && third_is_rewinding;
 			if (ack.recovering)
 				ack.position = (QuorumWalPos) {0, 0};

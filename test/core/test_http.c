@@ -530,18 +530,17 @@ test_problem_kinds(void)
 {
 	static const struct
 	{
-		const char *report;
 		int			kind;
 		QuorumNodeId member;
 		const char *advice;
 	}			reports[] = {
-		{"c: files are missing or damaged: x", PGQ_PROBLEM_DAMAGE, 3, "<code>pg_quorum rejoin --clone -D DIRECTORY</code>"},
-		{"c receives no WAL: cannot follow a", PGQ_PROBLEM_NO_WAL, 3, "Its server log"},
-		{"c cannot become the leader: needs a rewind", PGQ_PROBLEM_UNELECTABLE, 3, "</strong>. </li>"},
-		{"c has replayed no WAL for 9 s", PGQ_PROBLEM_REPLAY_STALLED, 3, "If a session blocks replay"},
-		{"c: a fault of a later release", PGQ_PROBLEM_PAUSED - 1, 3, "</strong>. </li>"},
-		{"c: a fault of a much later release", 200, 3, "</strong>. </li>"},
-		{"a: a leader change lost logical replication slot x: files are missing or damaged", PGQ_PROBLEM_LOST_SLOT, 1, "forget_lost_slot"},
+		{PGQ_PROBLEM_DAMAGE, 3, "<code>pg_quorum rejoin --clone -D DIRECTORY</code>"},
+		{PGQ_PROBLEM_NO_WAL, 3, "Its server log"},
+		{PGQ_PROBLEM_UNELECTABLE, 3, "</strong>. </li>"},
+		{PGQ_PROBLEM_REPLAY_STALLED, 3, "If a session blocks replay"},
+		{PGQ_PROBLEM_PAUSED - 1, 3, "</strong>. </li>"},
+		{200, 3, "</strong>. </li>"},
+		{PGQ_PROBLEM_LOST_SLOT, 1, "forget_lost_slot"},
 	};
 
 	/* Only the standby itself knows these reasons why it cannot be elected. */
@@ -559,15 +558,11 @@ test_problem_kinds(void)
 	{
 		snapshot.view.leader_report = (QuorumReason) {(uint8_t) reports[i].kind, reports[i].member, "other words"};
 		test_claim(PAGE_HAS("Degraded: ", "other words", reports[i].advice), "the kind alone selects the advice");
-
-		/* COMPAT 1.9 */
-		pgq_reason_set(&snapshot.view.leader_report, (PgqProblemKind) QUORUM_REASON_ONLY_TEXT, "%s", reports[i].report);
-		test_claim(PAGE_HAS("Degraded: ", reports[i].report, reports[i].advice), reports[i].report);
 	}
 	snapshot.view.leader_report = (QuorumReason) {0};
 	for (size_t i = 0; i < sizeof(obstacles) / sizeof(obstacles[0]); i++)
 	{
-		pgq_reason_set(&snapshot.notice, (PgqProblemKind) QUORUM_REASON_ONLY_TEXT, "%s", obstacles[i]);
+		pgq_reason_set(&snapshot.notice, pgq_reason_kind_of_text(obstacles[i]), "%s", obstacles[i]);
 		test_claim(PAGE_HAS("Degraded: ", "b: ", obstacles[i]),
 				   "a standby that knows that it cannot be elected degrades the cluster");
 	}
@@ -581,10 +576,8 @@ test_problem_kinds(void)
 	for (int kind = 0; kind < PGQ_PROBLEM_KIND_COUNT; kind++)
 	{
 		const char *words = pgq_problem_types[kind].reason;
-		QuorumReason reason;
 
-		pgq_reason_set(&reason, (PgqProblemKind) QUORUM_REASON_ONLY_TEXT, "%s", words != NULL ? words : "");
-		if (words != NULL && (int) pgq_reason_kind(&reason) != kind)
+		if (words != NULL && (int) pgq_reason_kind_of_text(words) != kind)
 			test_claim(false, "no other kind claims the words of a kind");
 		rows += pgq_problem_types[kind].text != NULL;
 	}

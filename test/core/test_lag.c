@@ -137,13 +137,13 @@ test_delayed_standby(void)
 	lead();
 	ack = reply(3, 2, 1100);
 	ack.report.late = true;
-	ack.report.data_age_us = quorum_lag_encode_data_age(3600 * SECOND);
+	ack.report.data_age_us = 3600 * SECOND;
 	(void) test_message(&host, &ack);
 	pass_time(SECOND);
 	flush(1200);
-	test_claim(reports(3, UNKNOWN, 3601 * SECOND + 1), "the age of a delayed standby grows after its report");
+	test_claim(reports(3, UNKNOWN, 3601 * SECOND), "the age of a delayed standby grows after its report");
 	test_hear(&host, 3, QUORUM_MSG_PRE_VOTE_REQUEST, 2);
-	test_claim(reports(3, UNKNOWN, 3601 * SECOND + 1), "... also if it then sends a message without an age");
+	test_claim(reports(3, UNKNOWN, 3601 * SECOND), "... also if it then sends a message without an age");
 }
 
 /* ---- On a standby ---- */
@@ -221,7 +221,7 @@ test_heartbeat_age(void)
 	follow();
 	pass_time(100 * MS);
 	beat = heartbeat(2, 1, 1000, 1000);
-	beat.gossip[0].report.data_age_us = quorum_lag_encode_data_age(SECOND);
+	beat.gossip[0].report.data_age_us = SECOND;
 	host.now.boot += 60 * SECOND;
 	(void) test_message(&host, &beat);
 	test_claim(reports(1, UNKNOWN, 60 * SECOND), "a heartbeat from before a suspension of the host is old");
@@ -231,7 +231,6 @@ test_heartbeat_age(void)
 	pass_time(60 * SECOND);
 	beat = heartbeat(3, 2, 1200, 0);
 	beat.clock = 0;
-	beat.minor = QUORUM_FORMAT_MINOR;
 	(void) test_message(&host, &beat);
 	test_claim(!lag_of(3).bytes_known, "a new leader's heartbeat has no known age before our first reply");
 
@@ -293,7 +292,6 @@ test_report_date(void)
 
 	lead();
 	ack = reply(2, 2, 1100);
-	ack.minor = QUORUM_FORMAT_MINOR;
 	ack.clock = 50 * SECOND;
 	(void) test_message(&host, &ack);
 	test_claim(quorum_lag_address_report(&host.node, &host.node.peers[1], host.now.mono + SECOND, &report) &&

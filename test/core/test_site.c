@@ -18,7 +18,6 @@ acknowledge(void)
 		QuorumMessage ack = test_ack(&host, member->id, host.node.hard.term,
 									 member->kind == QUORUM_WITNESS ? 0 : 2000);
 
-		ack.minor = QUORUM_FORMAT_MINOR;
 		ack.pg_port = 5432;
 		(void) test_message(&host, &ack);
 	}

@@ -20,7 +20,6 @@ acknowledge(uint64_t second, uint64_t third)
 		QuorumMessage ack = test_ack(&host, id, host.node.hard.term, host.facts.position.lsn);
 
 		ack.pg_port = 5432;
-		ack.minor = QUORUM_FORMAT_MINOR;
 		ack.trial = true;
 		ack.report.slots = id == 2 ? second : third;
 		(void) test_message(&host, &ack);
@@ -85,9 +84,6 @@ planned(void)
 	test_claim(hand_over(second, false) == 2, "... unless the operator gives the slot up");
 	lead(0, 0);
 	test_claim(hand_over("", true) == 0, "so it is when every member lacks one");
-	lead(0, 0);
-	host.node.peers[1].minor = 2;
-	test_claim(hand_over(second, true) == 0, "a release that does not report its slots is refused too");
 
 	lead(SLOTS, SLOTS);
 	(void) hand_over(second, true);

@@ -25,12 +25,11 @@ result_reason_kind(const PGresult *rows, int row)
 {
 	const char *kind = result_field(rows, row, "reason_kind");
 	const char *text = result_field(rows, row, "reason");
-	QuorumReason reason;
 
 	/* COMPAT 1.9: its views lack the column. */
-	pgq_reason_set(&reason, kind != NULL ? atoi(kind) : (int) QUORUM_REASON_ONLY_TEXT, "%s",
-				   text != NULL ? text : "");
-	return pgq_reason_kind(&reason);
+	if (kind == NULL)
+		return pgq_reason_kind_of_text(text != NULL ? text : "");
+	return pgq_reason_kind(&(QuorumReason) {.kind = (uint8) atoi(kind)});
 }
 
 /* Return the kind of the server's own reason, or PGQ_PROBLEM_OTHER if it did not respond. */

@@ -154,10 +154,7 @@ send_handshake(const char *challenge, const char *answer)
 	pq_sendint32(&message, 0);
 	pq_endmessage(&message);
 	if (challenge != NULL)
-	{
 		send_parameter_status(PGQ_PROXY_CHALLENGE_PARAM, challenge);
-		send_parameter_status(PGQ_PROXY_TICKET_VERSION_PARAM, CppAsString2(PGQ_TICKET_VERSION));
-	}
 	if (answer != NULL)
 		send_parameter_status(PGQ_PROXY_PROFILE_PARAM, answer);
 	send_parameter_status("in_hot_standby", RecoveryInProgress() ? "on" : "off");

@@ -32,7 +32,6 @@
 #include "base/shmem.h"
 #include "boot/boot.h"
 #include "commit/replay_staleness.h"
-#include "core/quorum_lag.h"
 #include "core/quorum_walpos.h"
 #include "feature_hooks.h"
 #include "shared/processes.h"
@@ -282,7 +281,9 @@ collect_standby_wal_facts(QuorumFacts *facts, const PgqStreamReport *report)
 		facts->acked_record_end = report->acked_record_end;
 		return;
 	}
-	facts->report.data_age_us = quorum_lag_encode_data_age(pgq_features_delayed_data_age_us());
+	facts->report.data_age_us = pgq_features_delayed_data_age_us();
+	if (facts->report.data_age_us <= 0)
+		facts->report.data_age_us = 1;	/* 0 stands for a member that is not delayed */
 	facts->replay_tli = facts->position.tli;
 	facts->replay_lsn = facts->position.lsn;
 }
