@@ -252,8 +252,10 @@ pgq_reason_set(QuorumReason *reason, PgqProblemKind kind, const char *format,...
 }
 
 /*
- * COMPAT 1.9: its messages and SQL objects have no kind.  Its members also match our texts, so the
- * words in the column "reason" of the table must not change while this function exists.
+ * Return the kind of a reason of which only the text is known.
+ *
+ * OLD SQL: up to version 1.9, the views show no kind.  The command then depends on the words in the
+ * column "reason" of the table.
  */
 PgqProblemKind
 pgq_reason_kind_of_text(const char *text)

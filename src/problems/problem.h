@@ -106,7 +106,7 @@ typedef struct PgqProblemType
 {
 	PgqSeverity severity;
 	const char *text;
-	const char *reason;			/* COMPAT 1.9: how its text of this kind begins or, after a "*",
+	const char *reason;			/* OLD SQL: how a text of this kind begins or, after a "*",
 								 * words that it contains; NULL = not reported that way */
 	const char *advice;			/* NULL = none is needed, or "text" implies it */
 	const char *command;		/* command line or SQL statement to suggest; NULL = none */

@@ -2,7 +2,8 @@
  * reason_texts.h
  *	  Words of the status reasons that several files use.
  *
- * COMPAT 1.9: that release recognizes a problem by these words, so they must not change yet.
+ * OLD SQL: with the views of version 1.9 or earlier, the command recognizes a problem by these
+ * words.
  */
 #ifndef PGQ_REASON_TEXTS_H
 #define PGQ_REASON_TEXTS_H

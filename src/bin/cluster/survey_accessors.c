@@ -26,7 +26,7 @@ result_reason_kind(const PGresult *rows, int row)
 	const char *kind = result_field(rows, row, "reason_kind");
 	const char *text = result_field(rows, row, "reason");
 
-	/* COMPAT 1.9: its views lack the column. */
+	/* OLD SQL: up to version 1.9, the views lack the column. */
 	if (kind == NULL)
 		return pgq_reason_kind_of_text(text != NULL ? text : "");
 	return pgq_reason_kind(&(QuorumReason) {.kind = (uint8) atoi(kind)});

@@ -40,7 +40,7 @@
 #define ARCHIVED_FORMAT	"pg_quorum archive 1: %u %X/%X %u %u %X/%X %X/%X " INT64_FORMAT " %X/%X %u" \
 						" " ARCHIVED_FORMAT_1_9 " %X/%X %X/%X %X/%X " INT64_FORMAT "\n"
 
-/* COMPAT 1.9: that release has three other fields here.  Reading stops if they are not zero. */
+/* OLD DATA: files of release 1.9 have three other fields here.  Reading stops unless they are 0. */
 #define ARCHIVED_FORMAT_1_9	"0/0 0 0"
 
 #define NUM_FIELDS_IN_1_2	12	/* number of fields in a file written by release 1.2 */
