@@ -8,7 +8,7 @@ SELECT membership, node_id, role, phase, term, leader, leader_id, timeline > 0 A
 	set_committed, needs_rewind, paused_until
 FROM quorum.status;
 \x off
-SELECT * FROM quorum.members;
+SELECT count(*) FROM quorum.members;
 SELECT * FROM quorum.replication;
 SELECT * FROM quorum.history;
 SELECT rejected_auth, rejected_garbage, rejected_identity, dropped_slow FROM quorum.transport;
