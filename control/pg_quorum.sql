@@ -385,7 +385,8 @@ CREATE VIEW quorum.status AS SELECT * FROM quorum.get_status_columns() AS s (
 	timeline int8, lease_left interval, gate text, sync_need int4, sync_members text[], electable bool, reason text,
 	voters int4, quorum int4, member_set text, set_committed bool, needs_rewind bool, worker_pid int4,
 	paused_until timestamptz, lease_length interval, lease_reason text, survives text, fatal_zone text,
-	next_leader text, next_lacks text, next_fails bool, reason_kind int4);
+	next_leader text, next_lacks text, next_fails bool, reason_kind int4, last_backup_at timestamptz,
+	archived_lsn pg_lsn);
 COMMENT ON VIEW quorum.status IS 'One row only, showing the state of this member; mostly NULL outside a cluster';
 COMMENT ON COLUMN quorum.status.node_name IS 'Name of this member';
 COMMENT ON COLUMN quorum.status.node_id IS 'ID of this member, which is never reused, or NULL outside a cluster';
@@ -437,6 +438,10 @@ COMMENT ON COLUMN quorum.status.next_lacks IS
 COMMENT ON COLUMN quorum.status.next_fails IS
 	'True if a problem in next_lacks would prevent that candidate from serving clients';
 COMMENT ON COLUMN quorum.status.reason_kind IS 'Internal: code by which the command pg_quorum recognizes the reason';
+COMMENT ON COLUMN quorum.status.last_backup_at IS
+	'Time at which the last base backup of any member ended; NULL if none is known, or if archive_mode is off';
+COMMENT ON COLUMN quorum.status.archived_lsn IS
+	'WAL location that archiving has reached; NULL if unknown, or if archive_mode is off';
 REVOKE ALL ON quorum.status FROM PUBLIC;
 GRANT SELECT ON quorum.status TO pg_monitor;
 
@@ -477,7 +482,8 @@ CREATE VIEW quorum.members AS SELECT * FROM quorum.get_member_columns() AS m (
 	reachable bool, last_heard interval, priority int4, timeline int8, flush_lsn pg_lsn, replay_lsn pg_lsn,
 	lag_bytes int8, lag_interval interval, in_sync_rule bool, left_out bool, wal_status text, safe_wal_size int8,
 	electable bool, reason text, zone text, preferred bool, site text, upstream text, data_age interval,
-	lag_cause text, catch_up_time interval, reason_kind int4);
+	lag_cause text, catch_up_time interval, reason_kind int4, pending_restart bool, quorum_version text,
+	pg_version text);
 COMMENT ON VIEW quorum.members IS
 	'One row per member of the cluster, as seen from this server; empty outside a cluster';
 COMMENT ON COLUMN quorum.members.node_id IS 'ID of the member, which is never reused';
@@ -533,8 +539,32 @@ COMMENT ON COLUMN quorum.members.catch_up_time IS
 	'Estimated time until the member has caught up, while the leader continues to write; NULL if unknown, or if the '
 	'lag does not shrink';
 COMMENT ON COLUMN quorum.members.reason_kind IS 'Internal: code by which the command pg_quorum recognizes the reason';
+COMMENT ON COLUMN quorum.members.pending_restart IS
+	'True if the member has a changed setting that takes effect only after a restart; NULL if unknown, or for a witness';
+COMMENT ON COLUMN quorum.members.quorum_version IS 'Release of pg_quorum that the member runs, or NULL if unknown';
+COMMENT ON COLUMN quorum.members.pg_version IS
+	'Release of PostgreSQL that the member runs; NULL if unknown, or for a witness';
 REVOKE ALL ON quorum.members FROM PUBLIC;
 GRANT SELECT ON quorum.members TO pg_monitor;
+
+CREATE FUNCTION quorum.get_problem_columns() RETURNS SETOF record
+LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 3
+AS 'MODULE_PATHNAME', 'pgq_get_problem_columns';
+COMMENT ON FUNCTION quorum.get_problem_columns() IS
+	'Internal: returns those columns of the view quorum.problems that the column definition list names';
+REVOKE ALL ON FUNCTION quorum.get_problem_columns() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION quorum.get_problem_columns() TO pg_monitor;
+
+CREATE VIEW quorum.problems AS SELECT * FROM quorum.get_problem_columns() AS p (
+	severity text, kind text, member text, problem text, hint text);
+COMMENT ON VIEW quorum.problems IS
+	'One row per current problem of the cluster, as seen from this server; empty outside a cluster';
+COMMENT ON COLUMN quorum.problems.severity IS 'Either warning or error, or note if the health is not affected';
+COMMENT ON COLUMN quorum.problems.kind IS 'Short name of the kind of problem, such as unreachable';
+COMMENT ON COLUMN quorum.problems.member IS 'Name of the member concerned, or NULL for the whole cluster';
+COMMENT ON COLUMN quorum.problems.problem IS 'Description of the problem';
+COMMENT ON COLUMN quorum.problems.hint IS 'What to do about the problem, or NULL if the description implies it';
+GRANT SELECT ON quorum.problems TO pg_monitor;
 
 -- ---- view quorum.replication --------------------------------------------------------------------
 

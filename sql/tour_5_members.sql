@@ -16,6 +16,7 @@ SELECT quorum.set_member_site('beta', 'east');
 SELECT quorum.set_member_site('gamma', 'west');
 SELECT site, member FROM quorum.sites;
 SELECT voters, quorum.health() FROM quorum.status;
+SELECT severity, kind, problem FROM quorum.problems WHERE member IS NULL;
 
 -- A witness, which stores no data, supplies the third vote.
 SELECT '127.0.0.5:' || quorum_port AS address, current_setting('quorum.lease_duration') AS lease FROM quorum.members WHERE is_self \gset

@@ -24,6 +24,7 @@
 static void (*const tick_functions[]) (const QuorumView *view) = {
 	pgq_delayed_supervise_receiver_and_replay,
 	pgq_rolling_check_fallback_and_launch_worker,
+	pgq_rolling_watch_pending_settings,
 	pgq_prewarm_launch_wal_logger_if_due,
 	pgq_log_running_xacts_once_per_term,
 };
@@ -131,6 +132,16 @@ uint8
 pgq_features_prewarm_level(void)
 {
 	return pgq_prewarm_start_loader_and_get_level();
+}
+
+/*
+ * Return true if a restart would change a setting, as of the last reload.  Called in the quorum
+ * worker.
+ */
+bool
+pgq_features_restart_is_pending(void)
+{
+	return pgq_rolling_has_pending_settings;
 }
 
 /*

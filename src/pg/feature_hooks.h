@@ -27,6 +27,8 @@ extern void pgq_features_before_promote(void);
 
 extern uint8 pgq_features_prewarm_level(void);
 
+extern bool pgq_features_restart_is_pending(void);
+
 extern void pgq_features_prepare_switchover(const char *successor, uint64 deadline);
 
 extern void pgq_features_ensure_http_server(void);

@@ -3,7 +3,8 @@
  *	  The kinds of problems that a cluster or a member can have.
  *
  * To add a kind, add a constant at the end of its group, and a row to the table in problem.c.  The
- * numbers are sent to other members and to the command, so they must not change after a release.
+ * numbers are sent to other members and to the command, and users see the names, so neither must
+ * change after a release.
  */
 #ifndef PGQ_PROBLEM_H
 #define PGQ_PROBLEM_H
@@ -104,6 +105,7 @@ typedef enum PgqSeverity
  */
 typedef struct PgqProblemType
 {
+	const char *name;			/* column "kind" of quorum.problems */
 	PgqSeverity severity;
 	const char *text;
 	const char *reason;			/* OLD SQL: how a text of this kind begins or, after a "*",

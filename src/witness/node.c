@@ -88,6 +88,7 @@ driver_read_facts(void *arg, QuorumEvent *facts)
 	facts->u.facts.sync_ready = true;
 	facts->u.facts.report.secret = pgq_transport_secret_fingerprint();
 	facts->u.facts.report.space_low = !settings.deputy && witness_disk_is_full();
+	strlcpy(facts->u.facts.report.software.release, PGQ_VERSION, QUORUM_RELEASE_SIZE);
 	facts->u.facts.copy = find_running_copy();
 	facts->u.facts.reason = settings.reason;
 	return true;

@@ -52,6 +52,9 @@ sample_report(QuorumReport *report)
 	report->replay_state = (uint8_t) fuzz_some(0, 255);
 	report->slots = fuzz_some(0, UINT64_MAX);
 	report->warm = fuzz_some(0, 255);
+	sample_text(report->software.release, '2', QUORUM_RELEASE_SIZE, true);
+	report->software.pg_version = (uint32_t) fuzz_some(0, UINT32_MAX);
+	report->software.pending_restart = fuzz_some(0, 1) == 1;
 	report->data_age_us = (QuorumTime) fuzz_some(0, INT64_MAX);
 }
 

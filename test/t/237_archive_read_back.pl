@@ -173,6 +173,15 @@ is((progress($first))[2], $known, 'none of them counts as a backup');
 back_up($third);
 is(findings($first), 'ok: the WAL archive is up to date', 'a backup from a standby counts');
 $cluster->wait_until('every member knows its age', sub { metrics($second) =~ /^pg_quorum_backup_age_seconds \d+$/m });
+is_eventually(
+	sub {
+		$cluster->ask(
+			$_, q{SELECT now() - last_backup_at BETWEEN '0' AND '5 min',
+			archived_lsn BETWEEN flush_lsn - 2 * pg_size_bytes(current_setting('wal_segment_size')) AND flush_lsn
+			FROM quorum.status, quorum.members WHERE is_self});
+	},
+	't|t',
+	"quorum.status on $_->{quorum_name} shows the backup and the progress of the archive") for $first, $second;
 ok(!fires('QuorumBackupOld', { first => metrics($first) }), 'a new backup raises no alert');
 ok(fires('QuorumBackupOld', { first => metrics($first) =~ s/^(pg_quorum_backup_age_seconds) \d+/$1 777600/mr }),
 	'... but it will in nine days');

@@ -26,7 +26,19 @@ sub wait_until_healthy
 		});
 }
 
-# Wait until status, the page and the metric of each given member report the problem.
+# Return true if a row of quorum.problems has the problem, with the advice and the command that status prints.
+sub view_agrees_with_status
+{
+	my ($number, $problem) = @_;
+	my ($printed) = (on($number, 'status'))[1] =~ /^ ! ($problem.*\n(?:   .*\n)*)/m or return 0;
+	my @rows = split /\n/, ask($number, q{SELECT concat_ws(' ', problem, hint) FROM quorum.problems});
+
+	# Only the command's own connection shows that an unreachable member is running.
+	return grep { /^$problem/ } @rows if $printed =~ /running, but cut off/;
+	return grep { s/\s+//gr eq $printed =~ s/\s+//gr } @rows;
+}
+
+# Wait until status, quorum.problems, the page and the metric of each given member report the problem.
 sub all_report
 {
 	my ($what, $problem, @numbers) = @_;
@@ -35,6 +47,7 @@ sub all_report
 	{
 		wait_until("$what: status on n$number", sub { (on($number, 'status'))[1] =~ /\A degraded: .*^ ! $problem/ms });
 		wait_until("$what: page of n$number", sub { page($number) =~ /<h1[^>]*>Degraded: .*<strong>$problem/s });
+		wait_until("$what: quorum.problems on n$number", sub { view_agrees_with_status($number, $problem) });
 		is(metric($number), 1, "$what: status, the page and the metric of n$number are degraded");
 	}
 	return;
@@ -228,6 +241,9 @@ my $passwords = slurp_file($passfile);
 truncate $passfile, 0;
 ask(1, q{SELECT pg_terminate_backend(pid) FROM pg_stat_replication});
 all_report('no password', qr/n3 receives no WAL: cannot follow n1/, 1, 2);
+is( ask($_, q{SELECT concat_ws(' ', severity, kind, member) FROM quorum.problems LIMIT 1}),
+	'error no_wal n3',
+	"... quorum.problems on n$_ has its kind and member") for 1 .. 3;
 for my $number (1 .. 3)
 {
 	is_eventually(sub { decode_json((http_get($http{$number}, '/cluster'))[1])->{members}[2]{state} },

@@ -29,6 +29,8 @@
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/memutils.h"
+#include "utils/timestamp.h"
 
 #include "base/config_file.h"
 #include "base/guc.h"
@@ -41,6 +43,8 @@
 PG_FUNCTION_INFO_V1(pgq_restart);
 PG_FUNCTION_INFO_V1(pgq_restart_stop);
 PG_FUNCTION_INFO_V1(pgq_restart_reason);
+
+bool		pgq_rolling_has_pending_settings = false;
 
 /* Working state while the steps of a plan are inserted. */
 typedef struct RollingPlan
@@ -403,6 +407,42 @@ is_held_up_by_wal(const ConfigVariable *settings, const ConfigVariable *pending)
 		next < atoi(pending->value);
 }
 
+/* Append the names of the parameters that a restart of this server would change. */
+static void
+append_pending_settings(StringInfo text)
+{
+	const ConfigVariable *settings = pgq_config_read_for_next_start();
+
+	for (const ConfigVariable *setting = pgq_config_list_pending_restart(); setting != NULL;
+		 setting = setting->next)
+	{
+		if (!is_held_up_by_wal(settings, setting))
+			appendStringInfo(text, "%s%s", text->len > 0 ? ", " : "", setting->name);
+	}
+}
+
+/*
+ * Update pgq_rolling_has_pending_settings.  The quorum worker calls this once a second.  It must
+ * not access files in a steady state, so they are read only after its start and after a reload.
+ */
+void
+pgq_rolling_watch_pending_settings(const QuorumView *view)
+{
+	static TimestampTz seen_reload = -1;
+	MemoryContext caller;
+	StringInfoData names;
+
+	if (seen_reload == PgReloadTime)
+		return;
+	seen_reload = PgReloadTime;
+	caller = MemoryContextSwitchTo(AllocSetContextCreate(CurrentMemoryContext, "pending settings",
+														 ALLOCSET_DEFAULT_SIZES));
+	initStringInfo(&names);
+	append_pending_settings(&names);
+	pgq_rolling_has_pending_settings = names.len > 0;
+	MemoryContextDelete(MemoryContextSwitchTo(caller));
+}
+
 /*
  * SQL function quorum.get_restart_reason(): return a comma-separated list of the changed parameters
  * and replaced files that a restart of this server would pick up, or NULL if there are none.
@@ -410,16 +450,10 @@ is_held_up_by_wal(const ConfigVariable *settings, const ConfigVariable *pending)
 Datum
 pgq_restart_reason(PG_FUNCTION_ARGS)
 {
-	const ConfigVariable *settings = pgq_config_read_for_next_start();
 	StringInfoData text;
 
 	initStringInfo(&text);
-	for (const ConfigVariable *setting = pgq_config_list_pending_restart(); setting != NULL;
-		 setting = setting->next)
-	{
-		if (!is_held_up_by_wal(settings, setting))
-			appendStringInfo(&text, "%s%s", text.len > 0 ? ", " : "", setting->name);
-	}
+	append_pending_settings(&text);
 	append_replaced_files(&text);
 	if (text.len == 0)
 		PG_RETURN_NULL();

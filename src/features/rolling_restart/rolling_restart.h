@@ -18,7 +18,11 @@
 
 /* ---- restart_plan_funcs.c ------------------------------------------------------------ */
 
+extern bool pgq_rolling_has_pending_settings;	/* valid only in the quorum worker */
+
 extern void pgq_rolling_replan_if_lowering_limits(const QuorumView *view);
+
+extern void pgq_rolling_watch_pending_settings(const QuorumView *view);
 
 /* ---- restart_member_checks.c ---------------------------------------------------- */
 

@@ -1,6 +1,6 @@
 /*
  * cluster_status.c
- *	  Collect the status of this server and of the members, and classify it for quorum.health().
+ *	  Collect the status of this server and of the members, and classify the cluster's health.
  *
  * The status comes from shared memory, and needs no database connection.  It is stored in an
  * HttpSnapshot, so that quorum.health(), quorum.check(), the server log and the HTTP port all judge
@@ -10,6 +10,7 @@
 
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
+#include "miscadmin.h"
 #include "replication/slot.h"
 #include "replication/walreceiver.h"
 #include "replication/walsender.h"
@@ -27,6 +28,7 @@
 #include "stream/slots.h"
 
 PG_FUNCTION_INFO_V1(pgq_cluster_health);
+PG_FUNCTION_INFO_V1(pgq_get_problem_columns);
 
 /* ---- PostgreSQL --------------------------------------------------------- */
 
@@ -235,4 +237,48 @@ pgq_cluster_health(PG_FUNCTION_ARGS)
 		PG_RETURN_NULL();
 	PG_RETURN_TEXT_P(cstring_to_text(report->health == PGQ_HEALTHY ? "healthy" :
 									 report->health == PGQ_DEGRADED ? "degraded" : "down"));
+}
+
+/*
+ * SQL function behind the view quorum.problems: return the problems on which quorum.health() is
+ * based now.  Runs in the calling backend.
+ */
+Datum
+pgq_get_problem_columns(PG_FUNCTION_ARGS)
+{
+	static const char *const severities[] = {
+		[PGQ_NOTE] = "note",[PGQ_WARNING] = "warning",[PGQ_FAILURE] = "error"
+	};
+	PgqHealthReport *report = palloc0(sizeof(PgqHealthReport));
+	QuorumView *view = palloc(sizeof(QuorumView));
+	QuorumReason reason;
+
+	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
+	if (pgq_cluster_status_classify(view, report))
+	{
+		if (view->standby_cluster && report->leader != NULL)
+			pgq_report_add(report, PGQ_PROBLEM_STANDBY_CLUSTER, report->leader, NULL);
+	}
+	else if (pgq_is_member() ||
+			 (pgq_shared != NULL && pgq_shared->boot_membership != PGQ_NO_MEMBER))
+	{
+		/* A member that takes no part in its cluster must not look like a healthy one. */
+		pgq_report_add(report, PGQ_PROBLEM_OTHER, pgq_node_name,
+					   pgq_reason_for_node_status(NULL, &reason));
+	}
+	for (int i = 0; i < report->problem_count; i++)
+	{
+		const PgqProblem *problem = &report->problems[i];
+		PgqNamedRow *row = pgq_named_row(fcinfo);
+		char		hint[PGQ_HINT_SIZE];
+
+		pgq_row_set_text(row, "severity", severities[problem->type->severity]);
+		pgq_row_set_text(row, "kind", problem->type->name);
+		pgq_row_set_text(row, "member", problem->member);
+		pgq_row_set_text(row, "problem", problem->text);
+		if (pgq_problem_hint(problem, pgq_node_name, DataDir, hint))
+			pgq_row_set_text(row, "hint", hint);
+		pgq_named_row_emit(row);
+	}
+	return (Datum) 0;
 }

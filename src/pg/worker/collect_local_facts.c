@@ -25,6 +25,7 @@
 #include "replication/walsender_private.h"
 #include "storage/lwlock.h"
 #include "storage/pmsignal.h"
+#include "utils/guc.h"
 #include "utils/backend_status.h"
 
 #include "base/compat.h"
@@ -386,6 +387,19 @@ collect_stream_facts(QuorumFacts *facts, const PgqStreamReport *report)
 	facts->report.replay_state = (uint8_t) pgq_replay_find_state(facts);
 }
 
+/* Report the running PostgreSQL, which can be newer than the one for which we were built. */
+static void
+collect_software(QuorumSoftware *software)
+{
+	static uint32 pg_version = 0;
+
+	if (pg_version == 0)
+		pg_version = (uint32) atoi(GetConfigOption("server_version_num", false, false));
+	strlcpy(software->release, PGQ_VERSION, sizeof(software->release));
+	software->pg_version = pg_version;
+	software->pending_restart = pgq_features_restart_is_pending();
+}
+
 /*
  * Fill in *facts with the current state of the local server.  A memory barrier comes first, so that
  * the WAL position covers everything acknowledged before the caller raised the fence (rule S2).
@@ -469,6 +483,7 @@ pgq_local_state_collect_facts(QuorumFacts *facts)
 	facts->report.source = facts->phase == QUORUM_PHASE_PRIMARY ? QUORUM_NO_NODE :
 		report.last_source;
 	facts->report.passes_on = can_cascade_wal(facts);
+	collect_software(&facts->report.software);
 	facts->occupied = switchover_would_disrupt_work();
 }
 
