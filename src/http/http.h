@@ -195,6 +195,8 @@ typedef struct HttpAddress
 
 extern int	http_address_parse_list(const char *text, HttpAddress *addresses);
 
+extern uint16_t http_address_first_port(const char *text);
+
 /* ---- http_request.c ----------------------------------------------------- */
 
 /*

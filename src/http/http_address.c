@@ -83,3 +83,12 @@ http_address_parse_list(const char *text, HttpAddress *addresses)
 	}
 	return count;
 }
+
+/* Return the port of the first address in a list, or 0 if there is none. */
+uint16_t
+http_address_first_port(const char *text)
+{
+	HttpAddress addresses[HTTP_ADDRESSES_MAX];
+
+	return http_address_parse_list(text, addresses) > 0 ? (uint16_t) atoi(addresses[0].port) : 0;
+}

@@ -87,6 +87,8 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 	health->not_streaming = http_member_lacks_stream(snapshot, live, index);
 	if (own_reason->text[0] != '\0')
 		health->reason = health->own_reason = own_reason->text;
+	else if (member->has_left || member->report.read_obstacle == QUORUM_READS_NOT_READY)
+		health->reason = member->has_left ? "it has stopped or is restarting" : "it is starting";
 	health->own_kind = pgq_reason_kind(own_reason);
 	if (member->member.kind == QUORUM_VOTER && !member->is_self)
 	{

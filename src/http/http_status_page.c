@@ -24,6 +24,7 @@
 #define COLUMN(name)	"<th scope=\"col\" role=\"columnheader\">" name "</th>"
 
 #define STALLED_HEADLINE	"Not known: the main worker of this member has stalled"
+#define STARTING_HEADLINE	"Starting: this member does not know the leader yet"
 
 #define CHECK_STALE_US		(5 * INT64_C(60000000))
 #define DRILL_EFFECT_US		(2 * INT64_C(60000000))	/* a later change has another cause */
@@ -167,6 +168,30 @@ report_contains_text(const PgqHealthReport *report, const char *text)
 	return false;
 }
 
+/* Append links to the other members' pages.  page.css shows them while this one has no verdict. */
+static void
+add_links_to_other_pages(const HttpSnapshot *snapshot, HttpBuffer *body)
+{
+	int			count = 0;
+
+	for (int i = 0; i < snapshot->view.member_count && snapshot->is_member; i++)
+	{
+		const QuorumMemberView *member = &snapshot->view.members[i];
+		bool		is_ipv6 = strchr(member->member.host, ':') != NULL;
+
+		if (member->is_self || member->report.software.http_port == 0)
+			continue;
+		http_buf_printf(body, "%s<a href=\"http://%s",
+						count++ == 0 ? "<p class=\"others\">Other members: " : ", ", is_ipv6 ? "[" : "");
+		http_buf_append_html_escaped(body, member->member.host);
+		http_buf_printf(body, "%s:%d/status\">", is_ipv6 ? "]" : "", member->report.software.http_port);
+		http_buf_append_html_escaped(body, member->member.name);
+		http_buf_append(body, "</a>");
+	}
+	if (count > 0)
+		http_buf_append(body, "</p>\n");
+}
+
 /*
  * Append the page header: the health summary, the current problems with advice, and the time of the
  * snapshot.
@@ -196,7 +221,9 @@ add_health_banner(const HttpSnapshot *snapshot, const PgqHealthReport *report, H
 		add_text_with_commands(body, snapshot->notice.text);
 		http_buf_append(body, "</li>\n");
 	}
-	http_buf_append(body, "</ul>\n<p class=\"quiet\">");
+	http_buf_append(body, "</ul>\n");
+	add_links_to_other_pages(snapshot, body);
+	http_buf_append(body, "<p class=\"quiet\">");
 	if (snapshot->is_member)
 		http_buf_printf(body, "Term %" PRIu32 ", ", snapshot->view.term);
 	http_buf_append(body, "as ");
@@ -206,16 +233,30 @@ add_health_banner(const HttpSnapshot *snapshot, const PgqHealthReport *report, H
 	http_buf_append(body, " UTC</p>\n</header>\n");
 }
 
+/* Append the page header of a member that cannot tell the health of the cluster. */
+static void
+add_banner_without_verdict(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+						   HttpBuffer *body)
+{
+	http_buf_append(body, live->worker_alive ?
+					"<header class=\"unknown\">\n<h1 aria-live=\"polite\">" STARTING_HEADLINE "</h1>\n" :
+					"<header class=\"down unknown\">\n<h1 aria-live=\"polite\">" STALLED_HEADLINE "</h1>\n"
+					"<p>Open the page of another member, and see the server log of this one.</p>\n");
+	add_links_to_other_pages(snapshot, body);
+	http_buf_append(body, "</header>\n");
+}
+
 /* "report" is NULL if the health is not known. */
 static void
-add_html_head(const HttpSnapshot *snapshot, const PgqHealthReport *report, HttpBuffer *body)
+add_html_head(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
+			  const PgqHealthReport *report, HttpBuffer *body)
 {
 	http_buf_append(body, "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n"
 					"<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<title>");
 	if (report != NULL)
 		add_headline(snapshot, report, body);
 	else
-		http_buf_append(body, STALLED_HEADLINE);
+		http_buf_append(body, live->worker_alive ? STARTING_HEADLINE : STALLED_HEADLINE);
 	http_buf_append(body, " - pg_quorum</title>\n<link rel=\"icon\" href=\"data:,\">\n"
 					"<noscript><meta http-equiv=\"refresh\" content=\"5\"></noscript>\n<style>\n");
 	http_buf_append(body, PAGE_STYLE);
@@ -291,8 +332,9 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 	static const char *const kinds[] = {"", "standby", "witness", "learner"};
 	const QuorumMemberView *member = &snapshot->view.members[index];
 	HttpRole	role = http_health_member_role(snapshot, live, index);
-	bool		reachable = member->is_self || member->heard;
-	const char *state = !reachable ? "unreachable" : member->diverged ? "needs a rewind" :
+	bool		reachable = member->is_self || (member->heard && !member->has_left);
+	const char *state = member->has_left ? "stopped or restarting" :
+		!reachable ? "unreachable" : member->diverged ? "needs a rewind" :
 		member->recovering ? "recovering" : member->member.left_out ? "out of sync" :
 		http_member_lacks_stream(snapshot, live, index) ? "waits" :
 		member->report.data_age_us > 0 ? "replays its WAL late" : states[role];
@@ -318,7 +360,8 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 		http_buf_append(body, "<div class=\"quiet\">the leader</div>");
 	else
 		add_lag_cell(&snapshot->members[index], body);
-	add_lag_cause(&snapshot->members[index].lag, body);
+	if (!member->has_left)
+		add_lag_cause(&snapshot->members[index].lag, body);
 	http_buf_append(body, "</td></tr>\n");
 }
 
@@ -402,7 +445,7 @@ add_failovers_section(const HttpSnapshot *snapshot, HttpBuffer *body)
 		http_buf_append(body, "</details>\n");
 	http_buf_printf(body, "<p class=\"quiet\">%s</p>\n</section>\n",
 					count == 0 ? "This server has not seen a leader change." :
-					"If this server was down, changes may be missing. <code>pg_quorum history</code> has all, with their steps.");
+					"If this server was down, changes may be missing. <code>pg_quorum history -D DIRECTORY</code> has all, with their steps.");
 }
 
 /* ---- problems ------------------------------------------------------------------------------ */
@@ -448,15 +491,19 @@ add_findings_section(const HttpSnapshot *snapshot, const PgqHealthReport *report
 		http_buf_append(body, "<p class=\"quiet\">quorum.check() has not run yet.</p>\n</section>\n");
 		return;
 	}
-	if (add_findings_table(snapshot, false, body) == 0)
-		http_buf_append(body, snapshot->findings_outdated ?
-						"<p class=\"quiet\">The cluster has changed, so the checks are being repeated.</p>\n" :
-						report->problem_count == 0 ? "<p class=\"ok\">No problems were found.</p>\n" :
-						"<p class=\"quiet\">No other problems were found.</p>\n");
+	if (snapshot->findings_outdated)
+		http_buf_append(body, "<p class=\"quiet\">The cluster has changed, so the checks are being repeated.</p>\n");
+	else if (add_findings_table(snapshot, false, body) == 0)
+	{
+		http_buf_append(body, report->problem_count == 0 ? "<p class=\"ok\">No problems were found on " :
+						"<p class=\"quiet\">No other problems were found on ");
+		http_buf_append_html_escaped(body, snapshot->name);
+		http_buf_append(body, ". The other members have their own checks.</p>\n");
+	}
 	http_buf_printf(body, "<p data-key=\"age\" class=\"%s\">quorum.check() ran ",
 					age < CHECK_STALE_US ? "quiet" : "warning");
 	http_buf_append_duration(body, age > 0 ? age : 0);
-	http_buf_printf(body, " ago. %sFor values, details and hints, run <code>pg_quorum check</code>.</p>\n"
+	http_buf_printf(body, " ago. %sFor values, details and hints, run <code>pg_quorum check -D DIRECTORY</code>.</p>\n"
 					"<details><summary>Checks that passed</summary>\n", age < CHECK_STALE_US ? "" :
 					"If it does not run within two minutes, raise max_worker_processes. ");
 	(void) add_findings_table(snapshot, true, body);
@@ -478,11 +525,13 @@ add_sections(const HttpSnapshot *snapshot, const HttpLiveStatus *live,
 
 /*
  * Render the complete HTML status page.  This is the response to /status.  The view of a stalled
- * worker is old, so it is not shown.
+ * worker is old, and that of a member that has just started is incomplete, so neither is shown.
  */
 void
 http_render_status_page(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBuffer *body)
 {
+	bool		has_verdict = live->worker_alive &&
+		!(snapshot->is_member && snapshot->view.is_starting && !snapshot->view.removed);
 	PgqHealthReport report;
 
 	http_build_health_report(snapshot, live, &report);
@@ -490,12 +539,11 @@ http_render_status_page(const HttpSnapshot *snapshot, const HttpLiveStatus *live
 		if (snapshot->members[i].lag.cause == QUORUM_LAG_PAUSED)
 			pgq_report_add(&report, PGQ_PROBLEM_REPLAY_PAUSED,
 						   snapshot->view.members[i].member.name, NULL);
-	add_html_head(snapshot, live->worker_alive ? &report : NULL, body);
-	if (live->worker_alive)
+	add_html_head(snapshot, live, has_verdict ? &report : NULL, body);
+	if (has_verdict)
 		add_sections(snapshot, live, &report, body);
 	else
-		http_buf_append(body, "<header class=\"down\">\n<h1 aria-live=\"polite\">" STALLED_HEADLINE "</h1>\n"
-						"<p>Open the page of another member, and see the server log of this one.</p>\n</header>\n");
+		add_banner_without_verdict(snapshot, live, body);
 	http_buf_append(body, "</main>\n<script>");
 	http_buf_append(body, PAGE_SCRIPT);
 	http_buf_append(body, "</script>\n</body>\n</html>\n");

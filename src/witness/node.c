@@ -14,6 +14,7 @@
 #include "core/quorum_assert.h"
 #include "core/quorum_drive.h"
 #include "core/quorum_members.h"
+#include "http/http.h"
 #include "net/invitation.h"
 #include "net/state.h"
 #include "net/story.h"
@@ -89,6 +90,7 @@ driver_read_facts(void *arg, QuorumEvent *facts)
 	facts->u.facts.report.secret = pgq_transport_secret_fingerprint();
 	facts->u.facts.report.space_low = !settings.deputy && witness_disk_is_full();
 	strlcpy(facts->u.facts.report.software.release, PGQ_VERSION, QUORUM_RELEASE_SIZE);
+	facts->u.facts.report.software.http_port = http_address_first_port(settings.http_address);
 	facts->u.facts.copy = find_running_copy();
 	facts->u.facts.reason = settings.reason;
 	return true;

@@ -279,6 +279,7 @@ canon_node(QuorumNode *node)
 		node->boot_term = 0;
 	canon_change(&node->change);
 	canon_set(&node->hard.members);
+	node->boot_at = 0;
 	for (int i = 0; i < node->hard.members.count; i++)
 		canon_peer(node, &node->peers[i]);
 }

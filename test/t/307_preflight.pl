@@ -68,7 +68,7 @@ $cluster->leader->safe_psql('postgres',
 );
 like(check(), qr{has TimeZone = \W+Old/Edo\W+ which is invalid}, 'the time zone of a database is gone: likewise');
 $cluster->leader->safe_psql('postgres', 'ALTER DATABASE template1 RESET ALL');
-unlike(check(), qr/could not start again/, '... until the setting is removed');
+unlike(check(), qr/would fail to start if/, '... until the setting is removed');
 
 # ---- invalid settings that are pending a restart -------------------------------------------------
 

@@ -101,7 +101,7 @@ $cluster->wait_for_replay($standby);
 $standby->safe_psql('postgres', 'CHECKPOINT');
 ok( comes(sub {
 		ask($leader, "SELECT reason FROM quorum.members WHERE name = '$away->{quorum_name}'") =~
-		  /has to be cloned in \d+ (minutes|hours|days)/;
+		  /will need a clone unless it returns in \d+ (minutes|hours|days)/;
 	}),
 	'the leader says until when the member may be away');
 like(

@@ -9,7 +9,7 @@
  * pgq_monitor->lock.
  *
  * The HTTP port has no login, and a message may quote a setting, statement or command.  So we store
- * only the format of each message, and fill in no arguments except names of members and settings.
+ * only the format of each message, and fill in only the arguments that is_public_argument() allows.
  *
  * The extension may be installed in any database.  Each run tries one database until it is found;
  * after a full unsuccessful round, the search slows down.
@@ -25,6 +25,7 @@
 #include "catalog/pg_proc.h"
 #include "commands/extension.h"
 #include "common/hashfn.h"
+#include "common/string.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "parser/parse_func.h"
@@ -49,7 +50,7 @@
 															 * extension's database, and after a
 															 * change in the cluster */
 #define FAILURES_MAX			100	/* slow down after this many workers have failed to connect */
-#define OMITTED					"..."	/* stands for a value in a message */
+#define OMITTED					"(not shown)"	/* stands for a value in a message */
 
 /* The message and the format of each finding that was made in C, in turn. */
 static List *formats;
@@ -64,8 +65,10 @@ pgq_check_worker_hash_state(const QuorumView *view)
 {
 	uint32		hash = hash_combine(view->term, view->leader);
 
+	hash = hash_combine(hash, murmurhash32(view->leader_report.kind << 1 | view->electable));
 	for (const QuorumMemberView *m = view->members; m < view->members + view->member_count; m++)
-		hash = hash_combine(hash, murmurhash32(m->report.read_obstacle << 3 |
+		hash = hash_combine(hash, murmurhash32(m->reason.kind << 16 | m->has_left << 15 |
+											   m->report.read_obstacle << 3 |
 											   m->member.left_out << 2 | m->heard << 1 |
 											   (m->report.replay_state == QUORUM_LAG_PAUSED)));
 	return hash;
@@ -129,8 +132,30 @@ pgq_check_worker_remember_format(const char *message, const char *format)
 }
 
 /*
- * Return the format of a message, with OMITTED in place of each argument that is not the name of a
- * member or setting.  Nothing else is taken from the message, so a mismatch reveals no value.
+ * Return true if anyone may see this argument of a message: a number that is not a quoted value,
+ * the name of a member, setting or replication slot, or one of our own words.  "before" is the text
+ * that precedes it.
+ */
+static bool
+is_public_argument(const char *argument, const char *before, const QuorumView *view)
+{
+	static const char *const words[] = {"data", "WAL", "hours", "days", "soon", " is", "s are", "s"};
+
+	if (quorum_view_find_name(view, argument) != NULL ||
+		GetConfigOption(argument, true, false) != NULL)
+		return true;
+	if (pg_str_endswith(before, "\""))
+		return pg_str_endswith(before, "slot \"") &&
+			argument[strspn(argument, "abcdefghijklmnopqrstuvwxyz0123456789_")] == '\0';
+	for (size_t i = 0; i < lengthof(words); i++)
+		if (strcmp(argument, words[i]) == 0)
+			return true;
+	return argument[strspn(argument, "0123456789.")] == '\0';
+}
+
+/*
+ * Return the format of a message, with OMITTED in place of each argument that is not public, and
+ * without a cause after a final colon.  A format that does not match the message reveals no value.
  */
 static const char *
 omit_values(const char *message, const char *format, const QuorumView *view)
@@ -156,8 +181,20 @@ omit_values(const char *message, const char *format, const QuorumView *view)
 		end = *format != '\0' ? strstr(message, pnstrdup(format, strcspn(format, "%"))) : NULL;
 		argument = end != NULL ? pnstrdup(message, end - message) : message;
 		message += strlen(argument);
-		appendStringInfoString(&text, quorum_view_find_name(view, argument) != NULL ||
-							   GetConfigOption(argument, true, false) != NULL ? argument : OMITTED);
+		if (is_public_argument(argument, text.data, view))
+			appendStringInfoString(&text, argument);
+		else if (*format == '\0' && pg_str_endswith(text.data, ": "))
+			return pnstrdup(text.data, text.len - 2);
+		else
+		{
+			if (*format == '"' && pg_str_endswith(text.data, "\""))
+			{
+				text.len--;
+				format++;
+				message += *message != '\0';
+			}
+			appendStringInfoString(&text, OMITTED);
+		}
 	}
 	return text.data;
 }

@@ -355,7 +355,7 @@ describe_probe_failure(PgqProblemKind kind, const char *cause, QuorumReason *rea
 
 /*
  * Write a message if the latest probe has found that a failover or a rejoin would fail.  A delayed
- * standby is never rewound.
+ * standby is never rewound.  A failed connection to a member that has stopped is not our fault.
  */
 static void
 describe_failed_probe(const QuorumView *view, QuorumReason *reason)
@@ -366,8 +366,9 @@ describe_failed_probe(const QuorumView *view, QuorumReason *reason)
 	for (int i = 0; i < probe->count; i++)
 	{
 		const PgqProbeFailure *failure = &probe->failures[i];
+		const QuorumMemberView *member = quorum_view_find(view, failure->id);
 
-		if (quorum_view_find(view, failure->id) != NULL &&
+		if (member != NULL && member->heard && !member->has_left &&
 			(failure->stream_failed || !pgq_shared->is_delayed))
 			describe_probe_failure(failure->stream_failed ? PGQ_PROBLEM_CANNOT_FOLLOW :
 								   PGQ_PROBLEM_CANNOT_REWIND, failure->reason, reason);
@@ -570,7 +571,8 @@ pgq_reason_not_electable(const QuorumView *view, const QuorumMemberView *member,
 		pgq_reason_set(reason, PGQ_PROBLEM_UNREACHABLE, PGQ_NOT_HEARD_TEXT "has another secret");
 	else if (is_silent && member->member.kind == QUORUM_VOTER && !member->member.left_out &&
 			 pgq_slots_deadline(member, when, sizeof(when)))
-		pgq_reason_set(reason, PGQ_PROBLEM_UNREACHABLE, PGQ_NOT_HEARD_TEXT "has to be cloned %s", when);
+		pgq_reason_set(reason, PGQ_PROBLEM_UNREACHABLE,
+					   PGQ_NOT_HEARD_TEXT "will need a clone unless it returns %s", when);
 	else if (unfit != NULL)
 		pgq_reason_set(reason, member->member.kind == QUORUM_WITNESS && member->heard &&
 					   member->report.space_low ? PGQ_PROBLEM_DISK_FULL : PGQ_PROBLEM_OTHER,

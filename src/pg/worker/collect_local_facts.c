@@ -35,6 +35,7 @@
 #include "commit/replay_staleness.h"
 #include "core/quorum_walpos.h"
 #include "feature_hooks.h"
+#include "http/http.h"
 #include "shared/processes.h"
 #include "slotsync/slotsync.h"
 #include "wal/ack_floor.h"
@@ -397,6 +398,7 @@ collect_software(QuorumSoftware *software)
 		pg_version = (uint32) atoi(GetConfigOption("server_version_num", false, false));
 	strlcpy(software->release, PGQ_VERSION, sizeof(software->release));
 	software->pg_version = pg_version;
+	software->http_port = http_address_first_port(pgq_http_address);
 	software->pending_restart = pgq_features_restart_is_pending();
 }
 
