@@ -16,17 +16,6 @@
 #include "quorum_members.h"
 #include "quorum_walpos.h"
 
-static const QuorumMemberView *
-find_member(const QuorumView *view, QuorumNodeId id)
-{
-	for (int i = 0; i < view->member_count; i++)
-	{
-		if (view->members[i].member.id == id)
-			return &view->members[i];
-	}
-	return NULL;
-}
-
 static bool
 is_same_site(const QuorumMember *a, const QuorumMember *b)
 {
@@ -40,7 +29,7 @@ is_same_site(const QuorumMember *a, const QuorumMember *b)
 bool
 quorum_is_remote_site_learner(const QuorumView *view, const QuorumMember *member)
 {
-	const QuorumMemberView *home = find_member(view, view->leader);
+	const QuorumMemberView *home = quorum_view_find(view, view->leader);
 
 	for (int i = 0; i < view->member_count && home == NULL; i++)
 	{
@@ -59,7 +48,7 @@ quorum_is_remote_site_learner(const QuorumView *view, const QuorumMember *member
 static bool
 streams_from_other_site(const QuorumView *view, const QuorumMemberView *member)
 {
-	const QuorumMemberView *source = find_member(view, member->report.source);
+	const QuorumMemberView *source = quorum_view_find(view, member->report.source);
 
 	return source != NULL && !is_same_site(&source->member, &member->member);
 }
@@ -104,7 +93,7 @@ can_be_upstream(const QuorumMemberView *member, QuorumWalPos best)
 QuorumNodeId
 quorum_upstream_choose(const QuorumView *view, const bool *refused)
 {
-	const QuorumMemberView *self = find_member(view, view->node_id);
+	const QuorumMemberView *self = quorum_view_find(view, view->node_id);
 	const QuorumMemberView *chosen = NULL;
 	QuorumWalPos best = {0, 0};
 
