@@ -21,7 +21,6 @@
 #include "access/xlog.h"
 #include "libpq-fe.h"
 #include "miscadmin.h"
-#include "port/pg_bswap.h"
 #include "replication/logicalproto.h"
 #include "replication/logicalworker.h"
 #include "replication/origin.h"
@@ -35,6 +34,7 @@
 
 #include "base/compat.h"
 #include "base/guc.h"
+#include "base/replication_message.h"
 #include "base/server_layout.h"
 #include "confirmed_wal.h"
 #include "fence.h"
@@ -49,9 +49,6 @@
 /* A standby status update has 'r', the write, flush and apply LSNs, the time, and a flag. */
 #define REPLY_FLUSH_OFFSET	9
 #define REPLY_SIZE			34
-
-/* XLogData has 'w', two LSNs and the time before the logical replication message. */
-#define XLOGDATA_HEADER_SIZE	25
 
 /* A position of the publisher, and the local WAL that contains the changes up to it. */
 typedef struct Report
@@ -187,9 +184,9 @@ send_confirmed(WalReceiverConn *conn, const char *buffer, int nbytes)
 	}
 	if (nbytes != REPLY_SIZE)
 		elog(ERROR, "unexpected size %d of a standby status update", nbytes);
-	memcpy(&flush, buffer + REPLY_FLUSH_OFFSET, sizeof(flush));
-	if (pg_ntoh64(flush) > newest.remote_lsn)
-		newest = (Report) {pg_ntoh64(flush), GetFlushRecPtr(NULL)};
+	flush = pgq_message_uint64(buffer + REPLY_FLUSH_OFFSET);
+	if (flush > newest.remote_lsn)
+		newest = (Report) {flush, GetFlushRecPtr(NULL)};
 	(void) advance_confirmed_lsn();
 	update_timer();
 	build_reply(reply, buffer[REPLY_SIZE - 1] != 0);
@@ -240,8 +237,8 @@ receive_and_confirm(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 	}
 	is_idle = length == 0;
 	update_timer();
-	if (length > XLOGDATA_HEADER_SIZE && (*buffer)[0] == 'w')
-		note_message((*buffer)[XLOGDATA_HEADER_SIZE]);
+	if (length > PGQ_XLOGDATA_HEADER_SIZE && (*buffer)[0] == 'w')
+		note_message((*buffer)[PGQ_XLOGDATA_HEADER_SIZE]);
 	else if (is_idle && has_committed)
 	{
 		/* Readers and the publisher would otherwise wait for the WAL writer. */

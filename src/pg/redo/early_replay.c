@@ -22,13 +22,13 @@
 #include "access/xlog.h"
 #include "access/xlogrecovery.h"
 #include "miscadmin.h"
-#include "port/pg_bswap.h"
 #include "postmaster/startup.h"
 #include "storage/ipc.h"
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
 #include "base/files.h"
+#include "base/replication_message.h"
 #include "core/quorum_walpos.h"
 #include "early_replay.h"
 #include "redo.h"
@@ -42,9 +42,6 @@
 #define POLL_MS				10
 
 #define UNKNOWN_TLI			PG_UINT32_MAX
-
-#define WAL_HEADER_SIZE		25	/* 'w', start LSN, the leader's flush position, send time */
-#define KEEPALIVE_SIZE		18	/* 'k', the leader's flush position, send time, reply requested */
 
 /* WAL is early if it ends after "flushed", and not after "end".  The contents of RANGE_FILE. */
 typedef struct EarlyRange
@@ -160,15 +157,6 @@ save_range(const EarlyRange *range)
 
 /* ---- What the leader has flushed ---- */
 
-static XLogRecPtr
-read_lsn(const char *bytes)
-{
-	uint64		value;
-
-	memcpy(&value, bytes, sizeof(value));
-	return pg_ntoh64(value);
-}
-
 /*
  * Note a message of a stream of timeline tli.  Called in the WAL receiver before it writes the
  * message.  The local WAL of earlier timelines must be in the history of this one.
@@ -182,13 +170,13 @@ pgq_early_replay_note_message(TimeLineID tli, const char *message, int length)
 	QuorumWalPos local = {0, InvalidXLogRecPtr};
 	EarlyRange	range;
 
-	if (length >= WAL_HEADER_SIZE && message[0] == 'w')
+	if (length >= PGQ_XLOGDATA_HEADER_SIZE && message[0] == 'w')
 	{
-		end.lsn = read_lsn(message + 1) + (length - WAL_HEADER_SIZE);
-		flushed.lsn = read_lsn(message + 1 + sizeof(uint64));
+		end.lsn = pgq_message_uint64(message + 1) + (length - PGQ_XLOGDATA_HEADER_SIZE);
+		flushed.lsn = pgq_message_uint64(message + 1 + sizeof(uint64));
 	}
-	else if (length == KEEPALIVE_SIZE && message[0] == 'k')
-		flushed.lsn = read_lsn(message + 1);
+	else if (length == PGQ_KEEPALIVE_SIZE && message[0] == 'k')
+		flushed.lsn = pgq_message_uint64(message + 1);
 	else
 		return;
 

@@ -30,7 +30,6 @@
 #include "rejoin.h"
 #include "wal/timeline.h"
 
-#define PARKED_XLOGDIR		PGQ_PARKED_DATA "/" XLOGDIR
 #define RESTORED_XLOGDIR	PGQ_PARKED_DATA "/pg_wal.restored"	/* as the command left it */
 
 #define PAGES_PER_PAUSE		16384	/* how often we check for a shutdown request */

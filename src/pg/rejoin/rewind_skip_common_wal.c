@@ -23,8 +23,6 @@
 #include "base/files.h"
 #include "rejoin.h"
 
-#define PARKED_XLOGDIR	PGQ_PARKED_DATA "/" XLOGDIR
-
 /*
  * The links must be inside pg_wal, which may be a file system of its own.  The only names that
  * pg_rewind neither copies nor removes are those that contain ".DS_Store".  The prefix makes

@@ -27,8 +27,6 @@
 #include "wal/timeline.h"
 #include "walarchive/walarchive.h"
 
-#define PARKED_XLOGDIR	PGQ_PARKED_DATA "/" XLOGDIR
-
 #define MIN_FREE_SEGMENTS	4	/* free disk space required before fetching, in segments */
 #define MAX_BATCH_SEGMENTS	1024
 

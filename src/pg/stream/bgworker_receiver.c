@@ -27,7 +27,6 @@
 #include "access/xlogrecovery.h"
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
-#include "port/pg_bswap.h"
 #include "storage/fd.h"
 #include "storage/lwlock.h"
 #include "storage/procarray.h"
@@ -40,6 +39,7 @@
 #include "base/compat.h"
 #include "base/guc.h"
 #include "base/remote_query.h"
+#include "base/replication_message.h"
 #include "base/shmem.h"
 #include "base/slot_name.h"
 #include "bgworker_receiver.h"
@@ -56,9 +56,6 @@
 #define STATUS_INTERVAL_MS	1000
 #define REPLAY_POLL_MS		100 /* commits with remote_apply wait for our report of replay */
 #define BATCH_MAX_BYTES		(1024 * 1024)	/* WAL to collect for one fsync */
-
-#define XLOGDATA_HEADER_SIZE	25	/* 'w', start LSN, end of the leader's WAL, send time */
-#define KEEPALIVE_SIZE			18	/* 'k', end of the leader's WAL, send time, reply requested */
 
 #define NEW_SEGMENT_FILE	PGQ_WALFILES_TEMP ".receiver"
 
@@ -377,21 +374,12 @@ pgq_receiver_publish_flush(TimeLineID tli, XLogRecPtr flushed)
 	SpinLockRelease(&WalRcv->mutex);
 }
 
-static uint64
-read_int64(const char *bytes)
-{
-	uint64		value;
-
-	memcpy(&value, bytes, sizeof(value));
-	return pg_ntoh64(value);
-}
-
 /* Publish the end of the leader's WAL and the send time, which are adjacent in a message. */
 static void
 publish_leader_wal_end(const char *fields)
 {
-	XLogRecPtr	end = read_int64(fields);
-	TimestampTz sent_at = (TimestampTz) read_int64(fields + sizeof(uint64));
+	XLogRecPtr	end = pgq_message_uint64(fields);
+	TimestampTz sent_at = (TimestampTz) pgq_message_uint64(fields + sizeof(uint64));
 
 	Assert(MyBackendType == B_BG_WORKER);
 	SpinLockAcquire(&WalRcv->mutex);
@@ -406,14 +394,14 @@ static void
 process_message(const PgqReceiver *receiver, StreamState *state, const char *message, int length)
 {
 	state->message_at = pgq_now_mono();
-	if (message[0] == 'k' && length == KEEPALIVE_SIZE)
+	if (message[0] == 'k' && length == PGQ_KEEPALIVE_SIZE)
 	{
 		publish_leader_wal_end(message + 1);
 		state->reply_wanted |= message[length - 1] != 0;
 	}
-	else if (message[0] == 'w' && length >= XLOGDATA_HEADER_SIZE)
+	else if (message[0] == 'w' && length >= PGQ_XLOGDATA_HEADER_SIZE)
 	{
-		XLogRecPtr	start = read_int64(message + 1);
+		XLogRecPtr	start = pgq_message_uint64(message + 1);
 		XLogRecPtr	expected = receiver->flushed + state->batch.len;
 
 		if (start != expected)
@@ -423,8 +411,8 @@ process_message(const PgqReceiver *receiver, StreamState *state, const char *mes
 							"WAL starting at %X/%X",
 							LSN_FORMAT_ARGS(start), LSN_FORMAT_ARGS(expected))));
 		publish_leader_wal_end(message + 1 + sizeof(uint64));
-		appendBinaryStringInfo(&state->batch, message + XLOGDATA_HEADER_SIZE,
-							   length - XLOGDATA_HEADER_SIZE);
+		appendBinaryStringInfo(&state->batch, message + PGQ_XLOGDATA_HEADER_SIZE,
+							   length - PGQ_XLOGDATA_HEADER_SIZE);
 	}
 }
 

@@ -20,7 +20,6 @@
 #include "access/xlog_internal.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "port/pg_bswap.h"
 #include "replication/walreceiver.h"
 #include "storage/fd.h"
 #include "storage/latch.h"
@@ -28,6 +27,7 @@
 
 #include "base/compat.h"
 #include "base/files.h"
+#include "base/replication_message.h"
 #include "base/shmem.h"
 #include "follow_leader.h"
 #include "segment_fetch.h"
@@ -35,9 +35,6 @@
 
 #define FETCHED_FILE		PGQ_WALFILES_TEMP ".fetched"
 #define RECEIVE_TIMEOUT_MS	10000	/* give up if no data arrives for this long */
-
-/* Header of an XLogData message: 'w', start LSN, end of WAL, send time. */
-#define HEADER_SIZE		(1 + 3 * sizeof(uint64))
 
 typedef struct SegmentTransfer
 {
@@ -204,8 +201,6 @@ receive_segment(WalReceiverConn *conn, SegmentTransfer *transfer)
 		char	   *message;
 		pgsocket	wait_fd = PGINVALID_SOCKET;
 		int			length = walrcv_receive(conn, &message, &wait_fd);
-		uint64		from;
-		uint64		wal_end;
 
 		if (length < 0)
 			return;
@@ -221,21 +216,20 @@ receive_segment(WalReceiverConn *conn, SegmentTransfer *transfer)
 				return;
 			continue;
 		}
-		if (message[0] != 'w' || length <= (int) HEADER_SIZE)
+		if (message[0] != 'w' || length <= PGQ_XLOGDATA_HEADER_SIZE)
 			continue;
-		memcpy(&from, message + 1, sizeof(from));
-		if (pg_ntoh64(from) != received_upto)
+		if (pgq_message_uint64(message + 1) != received_upto)
 			return;
-		length = Min((uint64) length - HEADER_SIZE, end - received_upto);
-		if (pwrite(transfer->fd, message + HEADER_SIZE, length, received_upto - begin) != length)
+		length = Min((uint64) length - PGQ_XLOGDATA_HEADER_SIZE, end - received_upto);
+		if (pwrite(transfer->fd, message + PGQ_XLOGDATA_HEADER_SIZE, length,
+				   received_upto - begin) != length)
 		{
 			transfer->received = -1;	/* says nothing about the member's WAL */
 			return;
 		}
 		received_upto += length;
 		transfer->received += length;
-		memcpy(&wal_end, message + 1 + sizeof(from), sizeof(wal_end));
-		if (transfer->partial && received_upto >= pg_ntoh64(wal_end))
+		if (transfer->partial && received_upto >= pgq_message_uint64(message + 1 + sizeof(uint64)))
 			return;
 	}
 }

@@ -30,12 +30,12 @@
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
 #include "miscadmin.h"
-#include "port/pg_bswap.h"
 #include "storage/fd.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 #include "base/guc.h"
+#include "base/replication_message.h"
 #include "follow_leader.h"
 #include "stream.h"
 #include "walreceiver_timeouts.h"
@@ -55,8 +55,6 @@
 /* Restoring may be faster than replay.  Stay at most this many segments ahead, to limit pg_wal. */
 #define MAX_SEGMENTS_AHEAD		64
 
-/* Header of an XLogData message: 'w', start LSN, end of WAL, send time. */
-#define HEADER_SIZE			(1 + 3 * sizeof(uint64))
 #define MESSAGE_WAL_BYTES	(16 * XLOG_BLCKSZ)
 
 static const WalReceiverFunctionsType *real_functions;
@@ -416,8 +414,9 @@ build_wal_message(XLogRecPtr end, char **buffer)
 	pg_hton64(GetCurrentTimestamp())};
 
 	if (message == NULL)
-		message = MemoryContextAlloc(TopMemoryContext, HEADER_SIZE + MESSAGE_WAL_BYTES);
-	if (pread(stream.fd, message + HEADER_SIZE, length, offset) != length)
+		message = MemoryContextAlloc(TopMemoryContext,
+									 PGQ_XLOGDATA_HEADER_SIZE + MESSAGE_WAL_BYTES);
+	if (pread(stream.fd, message + PGQ_XLOGDATA_HEADER_SIZE, length, offset) != length)
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not read file \"%s\": %m", FETCHED_FILE)));
@@ -433,7 +432,7 @@ build_wal_message(XLogRecPtr end, char **buffer)
 		stream.needs_flush = true;
 	}
 	*buffer = message;
-	return HEADER_SIZE + length;
+	return PGQ_XLOGDATA_HEADER_SIZE + length;
 }
 
 /*

@@ -8,11 +8,9 @@
 #include "postgres.h"
 
 #include "access/xlogdefs.h"
-#include "port/pg_bswap.h"
 
 #include "base/libpq_backend.h"
-
-#define PGQ_XLOGDATA_HEADER_SIZE	25	/* 'w', start LSN, end of WAL, send time */
+#include "base/replication_message.h"
 
 /* Return true if this is an XLogData message that is not empty, and set the range of its WAL. */
 static inline bool
@@ -20,8 +18,7 @@ pgq_xlogdata_parse(char type, const char *data, size_t size, XLogRecPtr *start, 
 {
 	if (type != 'd' || size <= PGQ_XLOGDATA_HEADER_SIZE || data[0] != 'w')
 		return false;
-	memcpy(start, data + 1, sizeof(*start));
-	*start = pg_ntoh64(*start);
+	*start = pgq_message_uint64(data + 1);
 	*end = *start + (size - PGQ_XLOGDATA_HEADER_SIZE);
 	return true;
 }
