@@ -90,7 +90,6 @@ static bool identify(int dirfd, const char *path, FileIdentity *identity);
 static uint64 machine_hash(void);
 static bool is_of_image(int fd);
 static bool write_temp(const QuorumHardState *hard, bool full);
-static bool take_room(void);
 static bool previous_is_other(const struct stat *previous);
 static void mark_previous(void);
 static void keep_reserve(void);

@@ -17,8 +17,6 @@ extern bool target_dirs_read_leader_layout(Clone *clone, PGconn *leader);
 
 extern bool target_dirs_add_mapping(Clone *clone, const char *mapping);
 
-extern const char *format_tablespace_mapping(const char *old_path, const char *new_path);
-
 extern bool target_dirs_add_standby_tablespace_maps(Clone *clone, PGconn *member);
 
 extern bool target_dirs_check_owner(const Clone *clone, bool overwrite);

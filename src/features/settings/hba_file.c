@@ -40,7 +40,6 @@ static TransactionId added_xid = InvalidTransactionId;
 
 static void validate_rule_syntax(const char *path);
 static char *resolve_hba_path(void);
-static char *replace_managed_block(const char *text, const char *rules, const char *file);
 static void validate_file_with_rules(const char *path, const char *contents, const char *rules,
 									 const List *added);
 static char *join_rules(const List *settings);

@@ -29,8 +29,6 @@ static char *muted_socket = NULL;
 static bool busy = false;
 static uint64 said_at = 0;		/* mono microseconds */
 
-static void forget_pid(int code, Datum arg);
-
 void
 pgq_notify_mute(void)
 {

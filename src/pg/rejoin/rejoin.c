@@ -74,8 +74,6 @@ static PgqSourceStatus try_rewind(const PgqJournal *journal, char *why);
 static bool choose_sources(const PgqJournal *journal, const QuorumHardState *hard,
 						   const PgqSourceInfo *leader, char *why);
 static PgqRejoinPhase park(PgqJournal *journal);
-static bool rewind_from_standbys(const PgqJournal *journal, const QuorumHardState *hard,
-								 PgqRewindResult *told);
 static PgqRejoinPhase rewind_parked(PgqJournal *journal, QuorumHardState *hard,
 									bool interrupted);
 static PgqRejoinPhase not_begun(PgqJournal *journal, const PgqRewindResult *told);

@@ -96,7 +96,6 @@ static void archive_endstreaming(WalReceiverConn *conn, TimeLineID *next_tli);
 
 static bool accept_archive_request(void);
 static XLogRecPtr end_of_timeline(TimeLineID tli, TimeLineID *next_tli);
-static bool is_far_ahead_of_replay(void);
 static bool open_next_archived_segment(void);
 static bool restore_and_validate_segment(const char *name, TimeLineID tli, XLogSegNo segno);
 static bool restore_file(const char *name);
