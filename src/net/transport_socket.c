@@ -17,8 +17,6 @@
 #include <poll.h>
 #include <unistd.h>
 
-#include "transport_log.h"
-
 #define LISTEN_BACKLOG		64
 #define KEEPALIVE_IDLE_S	1
 #define KEEPALIVE_COUNT		3

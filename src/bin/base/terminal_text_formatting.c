@@ -15,8 +15,6 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include "common/logging.h"
-
 #include "cli_common.h"
 
 #define COLOUR_MAX	12	/* length limit for a colour sequence such as "\033[1;31m" */

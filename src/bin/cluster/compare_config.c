@@ -8,7 +8,6 @@
  */
 #include "compare_config.h"
 
-#include "bin/host/member_config_files.h"
 #include "bin/host/setup.h"
 #include "shared/setting_classes.h"
 

@@ -17,7 +17,6 @@
 #include "bin/cluster/leader_connection.h"
 #include "bin/cluster/admin_function_call.h"
 #include "bin/host/local_server_control.h"
-#include "bin/host/member_keys.h"
 #include "bin/host/setup.h"
 #include "inherit_attributes.h"
 #include "reclone.h"

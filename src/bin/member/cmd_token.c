@@ -13,7 +13,6 @@
 #include "bin/base/cli_common.h"
 #include "bin/base/token.h"
 #include "bin/cluster/local_login.h"
-#include "bin/host/member_keys.h"
 #include "net/secret_keys.h"
 
 #define DATA_DIRECTORY_SQL	"SELECT pg_catalog.current_setting('data_directory')"

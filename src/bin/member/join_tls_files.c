@@ -12,7 +12,6 @@
 #include <unistd.h>
 
 #include "bin/base/parallel_query.h"
-#include "bin/cluster/client_config_formats.h"
 #include "bin/host/member_keys.h"
 #include "shared/conninfo_builder.h"
 #include "shared/libpq_env.h"

@@ -16,9 +16,7 @@
 #include <unistd.h>
 
 #include "bin/base/config_syntax.h"
-#include "bin/base/parallel_query.h"
 #include "bin/host/member_config_files.h"
-#include "bin/host/member_keys.h"
 #include "bin/host/setup.h"
 #include "shared/local_address.h"
 #include "shared/setting_classes.h"

@@ -11,7 +11,6 @@
 #include <unistd.h>
 
 #include "bin/base/config_syntax.h"
-#include "bin/host/member_keys.h"
 #include "net/messages_matched_by_cli.h"
 
 #define TAKEN_COMMENT	"# Taken from the leader by pg_quorum join."

@@ -20,8 +20,6 @@
 
 #include "access/xlog_internal.h"
 
-#include "bin/host/local_server_control.h"
-
 #define BATCH_SEGMENTS		8	/* segments per run of pg_waldump */
 #define GAP_PROBE_ALL		16	/* after a missing segment, try each of the next this many */
 #define GAP_PROBE_MAX		4096	/* then try at growing intervals, up to this distance */

@@ -7,7 +7,6 @@
  * server treats the edits like an operator's, and does not write the same lines again
  * (src/features/settings/settings_apply.c).
  */
-#include "bin/cluster/leader_connection.h"
 #include "offline_settings_repair.h"
 
 #include "bin/base/file_io.h"

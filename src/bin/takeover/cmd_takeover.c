@@ -13,7 +13,6 @@
 #include "bin/base/config_syntax.h"
 #include "bin/cluster/admin_function_call.h"
 #include "bin/cluster/best_copy.h"
-#include "bin/host/setup.h"
 #include "bin/member/inherit_attributes.h"
 
 #define FOLLOW_TIMEOUT_SECONDS	10	/* how long to wait for learners to stream from the new

@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include "bin/base/config_syntax.h"
-#include "bin/host/setup.h"
 
 #define DROP_EXTENSION_SQL	"DROP EXTENSION IF EXISTS pg_quorum"
 

@@ -15,7 +15,6 @@
 
 #include "bin/base/config_syntax.h"
 #include "bin/cluster/client_config_formats.h"
-#include "bin/host/member_keys.h"
 #include "bin/host/setup.h"
 #include "catalog/pg_control.h"
 #include "common/controldata_utils.h"

@@ -15,7 +15,6 @@
 #include <unistd.h>
 
 #include "bin/member/interrupted_clone_cleanup.h"
-#include "bin/member/target_directories.h"
 #include "common/file_perm.h"
 #include "shared/directory_scan.h"
 

@@ -8,8 +8,6 @@
  */
 #include "upgrade.h"
 
-#include "bin/cluster/leader_connection.h"
-
 #define BUSY_LEADER_WAIT_MS		10000
 #define PORT_PROBE_TIMEOUT_MS	3000
 

@@ -10,10 +10,8 @@
 
 #include <unistd.h>
 
-#include "bin/cluster/leader_connection.h"
 #include "bin/base/file_io.h"
 #include "bin/host/member_config_files.h"
-#include "common/string.h"
 #include "shared/directory_scan.h"
 
 /* ---- column options ---- */

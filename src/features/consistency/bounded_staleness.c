@@ -35,7 +35,6 @@
 #include "miscadmin.h"
 #include "tcop/pquery.h"
 #include "tcop/tcopprot.h"
-#include "utils/acl.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
@@ -46,7 +45,6 @@
 
 #include "base/compat.h"
 #include "base/libpq_backend.h"
-#include "base/shmem.h"
 #include "commit/fence.h"
 #include "commit/replay_staleness.h"
 #include "commit/read_level.h"

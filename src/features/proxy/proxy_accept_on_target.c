@@ -32,7 +32,6 @@
 #include "common/string.h"
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
-#include "port/pg_bswap.h"
 #include "storage/ipc.h"
 #include "utils/acl.h"
 #include "utils/backend_status.h"

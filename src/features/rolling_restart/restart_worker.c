@@ -22,7 +22,6 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
-#include "catalog/pg_type.h"
 #include "executor/spi.h"
 #include "postmaster/bgworker.h"
 #include "postmaster/bgwriter.h"

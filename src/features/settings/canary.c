@@ -25,7 +25,6 @@
 #include "libpq-fe.h"
 #include "miscadmin.h"
 #include "utils/lsyscache.h"
-#include "utils/memutils.h"
 
 #include "base/remote_query.h"
 #include "base/shmem.h"

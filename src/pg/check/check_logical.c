@@ -21,7 +21,6 @@
 #include "replication/slot.h"
 #include "utils/lsyscache.h"
 
-#include "base/shmem.h"
 #include "check.h"
 #include "slotsync/slotsync.h"
 #include "commit/switchover_target_connectable.h"

@@ -11,9 +11,7 @@
 #include "commands/dbcommands.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "storage/latch.h"
 #include "utils/lsyscache.h"
-#include "utils/wait_event.h"
 
 #include "base/compat.h"
 #include "base/shmem.h"

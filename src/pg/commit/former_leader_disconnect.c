@@ -20,9 +20,7 @@
 
 #include "access/xlog.h"
 #include "miscadmin.h"
-#include "replication/walsender.h"
 #include "storage/condition_variable.h"
-#include "storage/ipc.h"
 #include "storage/pmsignal.h"
 #include "utils/wait_event.h"
 

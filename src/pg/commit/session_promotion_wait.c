@@ -25,7 +25,6 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_authid.h"
 #include "miscadmin.h"
-#include "replication/walsender.h"
 #include "storage/condition_variable.h"
 #include "storage/proc.h"
 #include "utils/acl.h"

@@ -16,7 +16,6 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
-#include "miscadmin.h"
 #include "replication/slot.h"
 #include "tcop/tcopprot.h"
 #include "utils/fmgroids.h"

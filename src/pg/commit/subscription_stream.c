@@ -20,7 +20,6 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "libpq-fe.h"
-#include "miscadmin.h"
 #include "replication/logicalproto.h"
 #include "replication/logicalworker.h"
 #include "replication/origin.h"
@@ -33,7 +32,6 @@
 #include "utils/wait_event.h"
 
 #include "base/compat.h"
-#include "base/guc.h"
 #include "base/replication_message.h"
 #include "base/server_layout.h"
 #include "confirmed_wal.h"

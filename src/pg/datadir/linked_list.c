@@ -5,7 +5,6 @@
 #include "postgres.h"
 
 #include <dirent.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "access/xlog_internal.h"

@@ -8,7 +8,6 @@
  */
 #include "postgres.h"
 
-#include "access/rmgr.h"
 #include "access/xlogreader.h"
 #include "catalog/storage_xlog.h"
 #include "commands/dbcommands_xlog.h"

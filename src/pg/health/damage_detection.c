@@ -21,7 +21,6 @@
 #include "catalog/pg_control.h"
 #include "miscadmin.h"
 #include "pgstat.h"
-#include "storage/bufpage.h"
 #include "utils/guc.h"
 #include "utils/syscache.h"
 #include "utils/timestamp.h"

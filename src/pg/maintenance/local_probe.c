@@ -20,7 +20,6 @@
 #include "access/xlog_internal.h"
 #include "access/xlogrecovery.h"
 #include "fmgr.h"
-#include "miscadmin.h"
 #include "storage/fd.h"
 #include "utils/varlena.h"
 

@@ -18,7 +18,6 @@
 
 #include "access/xlog.h"
 #include "libpq-fe.h"
-#include "miscadmin.h"
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 

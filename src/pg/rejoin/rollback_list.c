@@ -13,7 +13,6 @@
 
 #include "access/heapam_xlog.h"
 #include "access/xact.h"
-#include "access/xlog.h"
 #include "miscadmin.h"
 #include "utils/hsearch.h"
 

@@ -21,7 +21,6 @@
 #include "access/xlog.h"
 #include "access/xlog_internal.h"
 #include "libpq-fe.h"
-#include "miscadmin.h"
 #include "postmaster/interrupt.h"
 #include "replication/slot.h"
 #include "storage/ipc.h"

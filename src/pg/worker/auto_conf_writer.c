@@ -11,7 +11,6 @@
 #include "utils/memutils.h"
 
 #include "base/config_file.h"
-#include "base/shmem.h"
 #include "wal/block_wal_writes.h"
 #include "worker.h"
 

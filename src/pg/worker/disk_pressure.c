@@ -32,7 +32,6 @@
 #include "base/files.h"
 #include "base/guc.h"
 #include "base/history.h"
-#include "base/shmem.h"
 #include "base/stat_cache.h"
 #include "base/stop_backend.h"
 #include "session_disk_usage.h"

@@ -17,7 +17,6 @@
 #include "access/xlog.h"
 
 #include "base/history.h"
-#include "base/shmem.h"
 #include "commit/site_lag_throttle.h"
 #include "core/quorum_members.h"
 #include "core/quorum_upstream.h"
