@@ -19,7 +19,7 @@ typedef enum PgqPassfileMatch
 	MATCH_ROLE
 } PgqPassfileMatch;
 
-extern pg_nodiscard PgqPassfileMatch pgq_passfile_parse_line(const char *line, const char *role,
+pg_nodiscard extern PgqPassfileMatch pgq_passfile_parse_line(const char *line, const char *role,
 															 char *password);
 
 #endif							/* PGQ_PASSFILE_LINE_H */

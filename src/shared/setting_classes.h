@@ -44,7 +44,7 @@ typedef enum PgqSettingClass
 	CHECK_LIMIT = 1 << 18		/* a standby needs at least the leader's value */
 } PgqSettingClass;
 
-extern pg_nodiscard bool pgq_setting_is(const char *name, int classes);
+pg_nodiscard extern bool pgq_setting_is(const char *name, int classes);
 extern const char *const *pgq_setting_names(int classes);
 
 #endif							/* PGQ_SETTING_CLASSES_H */

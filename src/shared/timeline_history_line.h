@@ -18,7 +18,7 @@ typedef struct PgqHistoryLine
  * Parse "<parent timeline> <switch point> <reason>", as readTimeLineHistory() does.  Returns false
  * for any other line, including a blank one and a comment.
  */
-static inline pg_nodiscard bool
+pg_nodiscard static inline bool
 pgq_history_line_parse(const char *line, PgqHistoryLine *entry)
 {
 	uint32		high;

@@ -17,7 +17,7 @@
 #define UPGRADED_COPY_STEP	"pg_quorum 2.0 on all members of both clusters, and end the upgrade with " \
 "\"pg_quorum upgrade --finish\" or \"--remove\""
 
-extern pg_nodiscard bool refuse_if_upgraded_copy_exists(PGconn *leader);
+pg_nodiscard extern bool refuse_if_upgraded_copy_exists(PGconn *leader);
 
 extern bool member_release_is_rejected(const Survey *survey, const Member *member);
 

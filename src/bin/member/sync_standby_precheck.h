@@ -7,8 +7,8 @@
 
 #include "bin/host/member_config_files.h"
 
-extern pg_nodiscard bool sync_standby_precheck_new_server(const Settings *given);
-extern pg_nodiscard bool sync_standby_precheck_server(PGconn *primary, const Settings *given,
+pg_nodiscard extern bool sync_standby_precheck_new_server(const Settings *given);
+pg_nodiscard extern bool sync_standby_precheck_server(PGconn *primary, const Settings *given,
 													  const char *hint);
 
 #endif							/* PGQ_SYNC_STANDBY_PRECHECK_H */

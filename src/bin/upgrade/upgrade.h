@@ -79,33 +79,33 @@ extern int	in_place_upgrade_run(UpgradeState *upgrade);
 extern int	in_place_resume_or_roll_back(UpgradeState *upgrade, bool back);
 
 /* in_place_subscriptions.c */
-extern pg_nodiscard bool user_subscriptions_save(const UpgradeState *upgrade,
+pg_nodiscard extern bool user_subscriptions_save(const UpgradeState *upgrade,
 												 const char *directory);
-extern pg_nodiscard bool user_subscriptions_set_enabled(PGconn *leader, const char *conninfo,
+pg_nodiscard extern bool user_subscriptions_set_enabled(PGconn *leader, const char *conninfo,
 														const char *directory, bool enabled);
-extern pg_nodiscard bool user_subscriptions_restore(const UpgradeState *upgrade);
+pg_nodiscard extern bool user_subscriptions_restore(const UpgradeState *upgrade);
 
 /* inherited_settings.c */
 extern const char configured_settings_sql[];
 extern char *inherited_settings_query(void);
-extern pg_nodiscard bool inherited_settings_check_files(const UpgradeEnv *env, CheckCounts *report);
+pg_nodiscard extern bool inherited_settings_check_files(const UpgradeEnv *env, CheckCounts *report);
 extern void inherited_settings_report_exceptions(UpgradeEnv *env);
 
 /* new_cluster.c */
 extern PGconn *new_cluster_connect(const UpgradeState *upgrade, const char *database);
-extern pg_nodiscard bool delete_old_cluster_only_config_rows(PGconn *conn);
+pg_nodiscard extern bool delete_old_cluster_only_config_rows(PGconn *conn);
 extern bool new_cluster_bootstrap(const UpgradeState *upgrade);
 extern bool new_server_clear_read_only(const UpgradeState *upgrade);
 extern bool new_server_awaits_second_voter(const char *directory);
-extern pg_nodiscard bool new_server_allow_commits_alone(const char *directory);
+pg_nodiscard extern bool new_server_allow_commits_alone(const char *directory);
 extern bool new_cluster_wait_if_standby(const UpgradeState *upgrade);
 extern bool new_cluster_analyze(const UpgradeState *upgrade);
 extern void report_all_outdated_extensions(const UpgradeState *upgrade);
 
 /* old_cluster.c */
 extern bool cluster_change_state(PGconn *leader, const char *sql);
-extern pg_nodiscard bool cluster_revert_demotion(PGconn *leader, int64 turn);
-extern pg_nodiscard bool old_cluster_promote_after_loss(const UpgradeState *upgrade);
+pg_nodiscard extern bool cluster_revert_demotion(PGconn *leader, int64 turn);
+pg_nodiscard extern bool old_cluster_promote_after_loss(const UpgradeState *upgrade);
 
 /* precheck_catalogs.c */
 extern void upgrade_check_databases(UpgradeEnv *env);
@@ -138,11 +138,11 @@ extern char *pg_upgrade_run_collect_errors(const char *const *arguments, const c
 										   const char *options);
 
 /* run_pg_upgrade.c */
-extern pg_nodiscard bool pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old,
+pg_nodiscard extern bool pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old,
 												  const char *directory);
 extern void pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old);
 extern void copy_auth_include_files(const char *from, const char *to);
-extern pg_nodiscard bool new_server_write_config(const UpgradeState *upgrade,
+pg_nodiscard extern bool new_server_write_config(const UpgradeState *upgrade,
 												 const char *directory);
 
 /* settings_diff.c */

@@ -50,9 +50,9 @@ extern PGDLLEXPORT void pgq_maintenance_main(Datum arg);
 
 /* ---- local_probe.c --------------------------------------------------------------------- */
 
-extern pg_nodiscard bool pgq_local_probe_can_restart(char *problem);
+pg_nodiscard extern bool pgq_local_probe_can_restart(char *problem);
 
-extern pg_nodiscard bool pgq_local_probe_test_data_directory(char *problem);
+pg_nodiscard extern bool pgq_local_probe_test_data_directory(char *problem);
 
 extern void pgq_local_probe_run_basic_tests(PgqProbeResult *result);
 

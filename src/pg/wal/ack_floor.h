@@ -15,7 +15,7 @@
 
 extern const PgqBlock pgq_ack_floor_block;
 
-extern pg_nodiscard bool pgq_ack_floor_read_at_boot(const QuorumHardState *hard,
+pg_nodiscard extern bool pgq_ack_floor_read_at_boot(const QuorumHardState *hard,
 													QuorumWalPos *floor, QuorumWalPos *confirmed);
 
 /* In the quorum worker. */
