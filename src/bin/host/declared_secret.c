@@ -8,17 +8,15 @@
  */
 #include "declared_secret.h"
 
-#include <ctype.h>
 #include <limits.h>
 #include <unistd.h>
 
 #include "member_keys.h"
 #include "net/secret_keys.h"
+#include "shared/guessable_secret.h"
 
 #define SECRET_LENGTH_MIN	32
 #define SECRET_DISTINCT_MIN	8		/* 32 random hex digits have fewer once in 10^7 times */
-#define REPEATED_LENGTH		10		/* random text does not repeat so many characters */
-#define BASE64_CHARACTERS	"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/=-_"
 #define PATH_RECORD			PGQ_KEY_DIR "/secret_source"	/* names the file that "up" was given */
 #define GENERATE_HINT		"Create a secret file with \"openssl rand -hex 32\", and copy it to every host."
 
@@ -61,35 +59,6 @@ find_weakness(const char *text)
 }
 
 /*
- * Return why the text is easy to guess, or NULL.  Random text may contain punctuation, so a
- * template's variable is recognized by its runs of letters of one case.
- */
-static const char *
-find_guessable_part(const char *text)
-{
-	static const char *const words[] = {"change", "cluster", "example", "password", "placeholder",
-	"quorum", "replace", "secret", "vault"};
-	size_t		length = strlen(text);
-	size_t		same_case = 0;
-	size_t		neighbors = 0;
-	bool		is_placeholder = strncmp(text, "${", 2) == 0 || strncmp(text, "{{", 2) == 0;
-
-	for (const unsigned char *c = (const unsigned char *) text; c[0] != '\0' && c[1] != '\0'; c++)
-	{
-		same_case += (islower(c[0]) && islower(c[1])) || (isupper(c[0]) && isupper(c[1]));
-		neighbors += abs(c[0] - c[1]) <= 1;
-	}
-	for (size_t i = 0; i < lengthof(words); i++)
-		is_placeholder |= strcasestr(text, words[i]) != NULL;
-	if (is_placeholder || (strspn(text, BASE64_CHARACTERS) < length && 2 * same_case > length))
-		return "it looks like a placeholder";
-	if (length == 0 || 4 * neighbors > 3 * length ||
-		strstr(text + 1, pnstrdup(text, REPEATED_LENGTH)) != NULL)
-		return "it is not random";
-	return NULL;
-}
-
-/*
  * Log a warning and return true if the secret in a file is a placeholder or a simple pattern.  No
  * cluster may adopt such a secret, but one that has it must keep working.
  */
@@ -108,7 +77,7 @@ declared_secret_warn_if_guessable(const char *path)
 		secret[strspn(secret, "0123456789abcdefABCDEF")] = '\0';
 	}
 	strip_decoration(secret);
-	reason = find_guessable_part(secret);
+	reason = pgq_secret_find_guessable_part(secret);
 	if (reason == NULL)
 		return false;
 	pg_log_warning("the secret in \"%s\" can be guessed: %s", path, reason);
