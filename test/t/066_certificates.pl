@@ -420,6 +420,8 @@ for my $case (
 told('DROP OWNED BY clerk', 'DROP ROLE clerk');
 write_private(directory($by_sql) . '/pg_quorum.secret', "5be0c7319f4d82a6e13b70d9c58f246a\n");
 like(told(call()), qr/has the format of release 1\.3/, 'bootstrap() refuses a secret of format 1');
+write_private(directory($by_sql) . '/pg_quorum.secret', 'pgq2-secret:' . '0' x 64 . "\n");
+like(told(call()), qr/can be guessed: it is not random/, 'bootstrap() refuses a secret that can be guessed');
 unlink directory($by_sql) . '/pg_quorum.secret';
 chmod 0440, "$work/n$by_sql.hba";
 my @lines = told(call()) =~ /^(host.*\n)/mg;

@@ -38,6 +38,7 @@
 #include "base/guc.h"
 #include "credentials/certificate_files.h"
 #include "net/secret_keys.h"
+#include "shared/guessable_secret.h"
 #include "shared/key_directory.h"
 #include "shared/local_address.h"
 #include "shared/member_rules.h"
@@ -85,6 +86,27 @@ secret_enables_encryption(const char *path)
 		encrypts |= pgq_secrets_format(&secrets, i) == PGQ_SECRET_FORMAT_2;
 	explicit_bzero(&secrets, sizeof(secrets));
 	return encrypts;
+}
+
+/* Raise an error if a secret in this file can be guessed. */
+static void
+reject_guessable_secret(const char *path)
+{
+	const char *next = pgq_text_file_read(path);
+
+	while (next != NULL && (next = strstr(next, PGQ_SECRET_PREFIX)) != NULL)
+	{
+		const char *reason;
+
+		next += strlen(PGQ_SECRET_PREFIX);
+		reason = pgq_secret_find_guessable_part(pnstrdup(next, strspn(next, "0123456789abcdefABCDEF")));
+		if (reason != NULL)
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("the secret in \"%s\" can be guessed: %s", path, reason),
+					 errdetail("Anyone who knows the secret has superuser access to a cluster that uses it."),
+					 errhint("Remove the file, so that a new secret is generated.")));
+	}
 }
 
 /* Return the role's password from the files that a join token takes it from, or NULL. */
@@ -361,6 +383,8 @@ configure_server(const char *name, const char *address, const char *network)
 				 errmsg("cannot create an encrypted cluster, because \"%s\" has the format of release 1.3",
 						secret_file),
 				 errhint("Remove the file, so that a new secret is generated.")));
+	if (changes != NULL)
+		reject_guessable_secret(secret_file);
 	rules = plan_rules(network, changes != NULL && pgq_conninfo_requires_tls(changes->value));
 	if (changes != NULL)
 	{
