@@ -41,7 +41,7 @@ pgq_ask_worker(const QuorumAdmin *wanted, int64 timeout_us)
 		pgq_latch_sleep(POLL_MS);
 		timeout_us = (int64) (give_up_at - pgq_now_mono());
 		if (timeout_us < USECS_PER_SEC)
-			pgq_raise_refusal_error(QUORUM_REFUSAL_NOT_DONE_YET, QUORUM_NO_NODE, NULL);
+			break;
 		wait_for_outcome(put_request(wanted), timeout_us, &outcome);
 	}
 	if (is_repeated && wanted->type == QUORUM_ADMIN_REMOVE_MEMBER &&
