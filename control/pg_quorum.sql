@@ -467,7 +467,7 @@ CREATE FUNCTION quorum.get_learners(OUT node_id int4, OUT data_age interval, OUT
 LANGUAGE C VOLATILE PARALLEL RESTRICTED ROWS 5
 AS 'MODULE_PATHNAME', 'pgq_get_member_columns';
 COMMENT ON FUNCTION quorum.get_learners() IS
-	'Internal: returns the age of the data on delayed standbys, and the kind that a joining member will have';
+	'Internal: returns a row for each member, with the age of its data if it is delayed, and its future kind if it is joining';
 GRANT EXECUTE ON FUNCTION quorum.get_learners() TO PUBLIC;
 
 CREATE FUNCTION quorum.get_member_columns() RETURNS SETOF record
