@@ -9,8 +9,8 @@
  * The walsender's main loop reaches its socket only through PqCommMethods, so we install a wrapped
  * copy of that table.  The wrappers append unflushed WAL, read by wal_buffer_read.c, to what the
  * loop has sent, and suppress the same bytes when the loop sends them after the flush.  Each byte
- * is sent once, in order.  The suppressed message becomes a keepalive, from which the standby
- * learns that it may replay that WAL (see early_replay.c).
+ * is sent once, in order.  The standby learns of the flush, and so may replay that WAL (see
+ * early_replay.c), from the header of the next message.  If none is due, we send a keepalive.
  *
  * Restrictions:
  *
@@ -80,6 +80,7 @@ static bool streaming = false;
 static bool sending_unflushed = false;	/* between pgq_wal_try_begin_early_send() and its end
 										 * call */
 static XLogRecPtr sent_upto;	/* end of the WAL sent on this stream; 0 if none yet */
+static bool flush_is_unreported = false;	/* a message was suppressed, and none sent since */
 static uint64 seen_announcement;
 static XLogRecPtr known_record_start;	/* an LSN known to be the start of a record */
 static XLogRecPtr timed_flush_lsn;	/* LSN whose local flush is being timed; 0 if none */
@@ -408,6 +409,7 @@ send_unflushed_wal(void)
 	write_uint64_be(message + 17, GetCurrentTimestamp());
 	real_methods->putmessage_noblock('d', message, HEADER_SIZE + (end - sent_upto));
 	sent_upto = end;
+	flush_is_unreported = false;
 	if (timed_flush_lsn == InvalidXLogRecPtr && !delayed)
 	{
 		/* The later records may belong to open transactions, which do not flush them. */
@@ -449,6 +451,18 @@ try_send_early(void)
 	pgq_wal_end_early_send(sent_upto);
 }
 
+/* Send a keepalive with the position up to which the main loop has seen a flush (rule U6). */
+static void
+report_flush(void)
+{
+	char		keepalive[PGQ_KEEPALIVE_SIZE] = {'k'};
+
+	write_uint64_be(keepalive + 1, MyWalSnd->sentPtr);
+	write_uint64_be(keepalive + 9, GetCurrentTimestamp());
+	real_methods->putmessage_noblock('d', keepalive, sizeof(keepalive));
+	flush_is_unreported = false;
+}
+
 /*
  * Wrapper for pq_flush_if_writable(), which the walsender calls in each iteration of its main loop.
  * We use it to pick up a change in which standbys are synchronous, and to send unflushed WAL.
@@ -458,6 +472,8 @@ early_flush_if_writable(void)
 {
 	pgq_sync_names_apply_in_walsender();
 	try_send_early();
+	if (flush_is_unreported)
+		report_flush();
 	return real_methods->flush_if_writable();
 }
 
@@ -471,19 +487,6 @@ early_putmessage(char type, const char *data, size_t size)
 		streaming = true;
 	}
 	return real_methods->putmessage(type, data, size);
-}
-
-/* Report the flush position in the header of this XLogData message, without the WAL (rule U6). */
-static void
-put_keepalive_instead(const char *data)
-{
-	char		keepalive[1 + 2 * sizeof(uint64) + 1] = {'k'};
-
-	memcpy(keepalive + 1, data + 1 + sizeof(uint64), 2 * sizeof(uint64));
-	real_methods->putmessage_noblock('d', keepalive, sizeof(keepalive));
-
-	/* Pending output would keep try_send_early() from timing the flush and from sending. */
-	(void) real_methods->flush_if_writable();
 }
 
 /* A read replica that was a voter a moment ago must not pass on its early WAL (rule U2). */
@@ -521,7 +524,7 @@ early_putmessage_noblock(char type, const char *data, size_t size)
 	}
 	if (end <= sent_upto)
 	{
-		put_keepalive_instead(data);
+		flush_is_unreported = true;
 		return;
 	}
 	reject_cascading_of_early_wal(end);
