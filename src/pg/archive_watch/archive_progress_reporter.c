@@ -22,6 +22,7 @@
 #include <unistd.h>
 
 #include "base/background_worker.h"
+#include "base/compat.h"
 #include "base/files.h"
 #include "base/guc.h"
 #include "commit/commit_gate_and_lease.h"
