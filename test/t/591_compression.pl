@@ -12,6 +12,7 @@ use File::Compare qw(compare);
 plan skip_all => 'PostgreSQL was built without zstd' if !check_pg_config('#define USE_ZSTD 1');
 
 my ($released) = last_release();
+my $old_root = installation('released', "$released/pg_quorum.so");
 my $sites = QuorumSites->new;
 my $mb = 1024 * 1024;
 
@@ -173,7 +174,6 @@ like(log_of(3, $log_size), qr/could not decompress the received WAL/, 'a damaged
 # ---- all receivers get the same WAL ----
 
 my $outside = PostgreSQL::Test::Utils::tempdir();
-my $old_root = installation('released', "$released/pg_quorum.so");
 stop(2);
 start_in('east', 2, "$old_root$old_path/bin/pg_ctl");
 await_replay(2);
