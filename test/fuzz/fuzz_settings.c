@@ -17,6 +17,19 @@
 int			ParallelWorkerNumber;
 bool		process_shared_preload_libraries_in_progress;
 
+/* Only a reload calls these. */
+ConfigVariable *
+pgq_config_read_files(void)
+{
+	abort();
+}
+
+const char *
+pgq_config_find_value(const ConfigVariable *settings, const char *name)
+{
+	abort();
+}
+
 /* options.c */
 extern bool split_address(const char *address, char **host, int *port);
 extern bool valid_node_name(const char *name);

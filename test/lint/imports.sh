@@ -65,7 +65,7 @@ check libpgcommon '
 	pg_global_prng_state pg_hmac_create pg_hmac_final pg_hmac_free pg_hmac_init pg_hmac_update
 	pg_log_generic pg_log_generic_v pg_logging_increase_verbosity pg_logging_init pg_logging_set_level pg_malloc pg_malloc0 pg_prng_double
 	pg_prng_seed_check pg_realloc pg_strdup pg_strip_crlf pnstrdup psprintf pstrdup resetStringInfo set_pglocale_pgservice
-	hash_bytes_uint32 makeStringInfo pg_clean_ascii pg_encoding_verifymbchar pgfnames simple_prompt string_hash update_controlfile'
+	hash_bytes_uint32 makeStringInfo pg_clean_ascii pg_encoding_verifymbchar pg_is_ascii pgfnames simple_prompt string_hash update_controlfile'
 
 # Only the extension calls SplitGUCList, and the server always provides it.
 check libpgfeutils '
