@@ -470,4 +470,11 @@ my @keys = map { slurp_file(key_file($by_sql, $_)) =~ /([0-9a-f]{48,})/ } qw(sec
 unlike(log_of($by_sql), qr/$keys[0]|$keys[1]|SCRAM-SHA-256\$/, 'the server log has no secret');
 like(must('pg_quorum', 'token', '-D', directory($by_sql)), qr/^pgq1\./, 'the command can use the cluster');
 
+# The extension of the last release lacks this function.
+ask($by_init, 'ALTER FUNCTION quorum.bootstrap(text, text, cidr, interval) RENAME TO hidden');
+like(
+	join('', run_it('pg_quorum', 'init', place($by_init), '--yes')),
+	qr/^0.*were not renewed, because the extension is outdated/s,
+	'init on a member says when it cannot renew the grants');
+
 done_testing();
