@@ -6,6 +6,14 @@
  */
 #include "passfile_line.h"
 
+/* libpq removes carriage returns only from the end of a line. */
+static bool
+is_end_of_line(const char *text)
+{
+	text += strspn(text, "\r");
+	return *text == '\0' || *text == '\n';
+}
+
 /*
  * Copy one field, removing backslash escapes.  Returns the start of the next field, or NULL if
  * none.
@@ -13,10 +21,9 @@
 static const char *
 parse_next_field(const char *text, char *field)
 {
-	for (; *text != '\0' && *text != ':' && *text != '\n' && *text != '\r'; text++)
+	for (; *text != ':' && !is_end_of_line(text); text++)
 	{
-		if (*text == '\\' && strchr("\r\n", text[1]) == NULL)	/* strchr() also matches the
-																 * terminator */
+		if (*text == '\\' && !is_end_of_line(text + 1))
 			text++;
 		*field++ = *text;
 	}
