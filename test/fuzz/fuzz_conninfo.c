@@ -89,7 +89,7 @@ check_options(const char *options)
 	size_t		length = split_options(options, all);
 	size_t		expected = split_options(SESSION_SETTINGS ROLE_OVERRIDE_OPTIONS " -c jit=off"
 										 " -c quorum.read_consistency=local"
-										 " -c quorum.read_timeout=5000", own);
+										 " -c quorum.read_timeout=5000" PGQ_OFFER_COMPRESSED_COPY, own);
 
 	fuzz_require(length >= expected);
 	fuzz_require(length == expected || all[length - expected - 1] == '\0');
