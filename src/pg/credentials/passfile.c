@@ -105,7 +105,9 @@ append_password_lines(StringInfo text, const char *role, const PgqPasswords *pas
 				appendStringInfoChar(text, '\\');
 			appendStringInfoChar(text, *c);
 		}
-		appendStringInfoChar(text, '\n');
+
+		/* libpq would take a final carriage return for part of the line ending. */
+		appendStringInfoString(text, text->data[text->len - 1] == '\r' ? ":\n" : "\n");
 	}
 }
 
