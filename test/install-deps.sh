@@ -89,13 +89,14 @@ if [ -n "${DRIVERS:-}" ]; then
 	have_tool php && php -m | grep -q pdo_pgsql || { need php-cli; need php-pgsql; }
 	have_tool ruby && ruby -e 'require "pg"' 2>/dev/null || need ruby-pg
 	have_tool go || need golang-go
+	# Debian 12 has no later pgx.
 	[ -e /usr/share/gocode/src/github.com/jackc/pgx/v4 ] || need golang-github-jackc-pgx-v4-dev
 	[ -x /usr/bin/cargo ] || need cargo
 	ls -d /usr/share/cargo/registry/tokio-postgres-* >/dev/null 2>&1 || need librust-tokio-postgres-dev
 	if [ ! -d "$node_modules/node_modules/postgres" ] && have_tool npm; then
 		[ "$(id -u)" = 0 ] || fail "missing: node-postgres; run this with sudo once"
 		say "installing pg and postgres for node"
-		npm install --silent --no-fund --no-audit --prefix "$node_modules" pg@8 postgres@4 >/dev/null || fail "npm could not install pg"
+		npm install --silent --no-fund --no-audit --prefix "$node_modules" pg postgres >/dev/null || fail "npm could not install pg"
 	fi
 fi
 
@@ -112,7 +113,7 @@ if [ -n "${FRAMEWORKS:-}" ]; then
 	if [ ! -d "$node_modules/node_modules/knex" ] && have_tool npm; then
 		[ "$(id -u)" = 0 ] || fail "missing: Knex; run this with sudo once"
 		say "installing pg and knex for node"
-		npm install --silent --no-fund --no-audit --prefix "$node_modules" pg@8 knex@3 >/dev/null || fail "npm could not install knex"
+		npm install --silent --no-fund --no-audit --prefix "$node_modules" pg knex >/dev/null || fail "npm could not install knex"
 	fi
 fi
 
@@ -134,7 +135,7 @@ if [ -n "${APPLICATIONS:-}" ]; then
 	fi
 	if [ ! -d "$applications/node_modules/unleash-server" ] && have_tool npm; then
 		say "installing unleash-server for node"
-		npm install --silent --no-fund --no-audit --prefix "$applications" unleash-server@6 >/dev/null || fail "npm could not install unleash-server"
+		npm install --silent --no-fund --no-audit --prefix "$applications" unleash-server >/dev/null || fail "npm could not install unleash-server"
 	fi
 fi
 

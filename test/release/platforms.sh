@@ -19,6 +19,7 @@ red_hat="$hardening -fexceptions -fasynchronous-unwind-tables"
 fail() { echo "platforms: $*" >&2; exit 1; }
 
 # Set $packages, $compiler and $flags for $platform.  clang gets the flags of Ubuntu, and gcc those of Fedora.
+# RHEL has its own versions of GCC and glibc, and each platform covers another supported release of PostgreSQL.
 describe_platform()
 {
 	compiler=x86_64-conda-linux-gnu-gcc
@@ -30,7 +31,8 @@ describe_platform()
 			packages='gcc_impl_linux-64=11 sysroot_linux-64=2.34 postgresql=17'
 			flags="$red_hat -flto=1 -Wp,-U_FORTIFY_SOURCE,-D_FORTIFY_SOURCE=2" ;;
 		clang)
-			packages='clang=22 lld=22 sysroot_linux-64>=2.39 postgresql=16' # LTO needs the same version of both
+			# LTO needs the same version of clang and lld, and conda-forge has no later lld.
+			packages='clang=22 lld=22 sysroot_linux-64>=2.39 postgresql=16'
 			compiler=clang
 			flags="$hardening -flto -fno-omit-frame-pointer -Wp,-U_FORTIFY_SOURCE,-D_FORTIFY_SOURCE=3" ;;
 		gcc)
