@@ -8,6 +8,9 @@
 
 #include <ctype.h>
 
+#include "common/fe_memutils.h"
+#include "net/secret_keys.h"
+
 #define REPEATED_LENGTH		10		/* random text does not repeat so many characters */
 #define BASE64_CHARACTERS	"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/=-_"
 
@@ -15,8 +18,8 @@
  * Return why the text is easy to guess, or NULL.  Random text may contain punctuation, so a
  * template's variable is recognized by its runs of letters of one case.
  */
-const char *
-pgq_secret_find_guessable_part(const char *text)
+static const char *
+find_guessable_part(const char *text)
 {
 	static const char *const words[] = {"change", "cluster", "example", "password", "placeholder",
 	"quorum", "replace", "secret", "vault"};
@@ -38,4 +41,18 @@ pgq_secret_find_guessable_part(const char *text)
 		memmem(text + 1, length - 1, text, Min(length, REPEATED_LENGTH)) != NULL)
 		return "it is not random";
 	return NULL;
+}
+
+/* Return why a secret in the text of a secret file is easy to guess, or NULL. */
+const char *
+pgq_secret_find_guessable_part(const char *text)
+{
+	const char *reason = strstr(text, PGQ_SECRET_PREFIX) == NULL ? find_guessable_part(text) : NULL;
+
+	while (reason == NULL && (text = strstr(text, PGQ_SECRET_PREFIX)) != NULL)
+	{
+		text += strlen(PGQ_SECRET_PREFIX);
+		reason = find_guessable_part(pnstrdup(text, strspn(text, "0123456789abcdefABCDEF")));
+	}
+	return reason;
 }

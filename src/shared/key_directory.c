@@ -1,6 +1,6 @@
 /*
  * key_directory.c
- *	  Create the key directory where backups skip it, with a link under its documented name.
+ *	  Create a new cluster's keys, and their directory where backups skip it, with a link to it.
  *
  * The directory has the same name as the link, so that "--exclude=pgsql_tmp.quorum" of tar or rsync
  * matches both.  Runs in the server and in the command.
@@ -9,10 +9,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "key_directory.h"
+#include "member_rules.h"
+#include "net/secret_keys.h"
 
 static bool
 make_directory(int data, const char *path)
@@ -74,4 +77,28 @@ pgq_key_directory_link(const char *data_directory)
 	if (data >= 0)
 		(void) close(data);
 	return done;
+}
+
+/*
+ * Write a new secret, in format 2 if "encrypted", and a new password of the members' role.  A path
+ * is NULL if that key exists.  Returns false if no random numbers are available.
+ */
+bool
+pgq_keys_create(const char *secret_file, const char *passfile, bool encrypted,
+				void (*write_file) (const char *path, const char *text))
+{
+	char		secret[PGQ_SECRET_LINE_SIZE];
+	char		password[PGQ_SECRET_LINE_SIZE];
+	char		line[2 * PGQ_SECRET_LINE_SIZE];
+	size_t		prefix = strlen(PGQ_SECRET_PREFIX);
+
+	if (!pgq_secret_generate(secret) || !pgq_secret_generate(password))
+		return false;
+	(void) snprintf(line, sizeof(line), "%s\n", encrypted ? secret : secret + prefix);
+	if (secret_file != NULL)
+		write_file(secret_file, line);
+	(void) snprintf(line, sizeof(line), "*:*:*:" REPLICATION_ROLE ":%.48s\n", password + prefix);
+	if (passfile != NULL)
+		write_file(passfile, line);
+	return true;
 }

@@ -49,5 +49,7 @@
 	"pg_quorum member.  Its name keeps it out of base backups.  See docs/security.md.\n"
 
 extern bool pgq_key_directory_link(const char *data_directory);
+extern bool pgq_keys_create(const char *secret_file, const char *passfile, bool encrypted,
+							void (*write_file) (const char *path, const char *text));
 
 #endif							/* PGQ_KEY_DIRECTORY_H */

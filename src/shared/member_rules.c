@@ -85,6 +85,13 @@ pgq_rules_are_managed(const char *text)
 	return strcasestr(text, " managed") != NULL || strcasestr(text, "do not edit") != NULL;
 }
 
+/* Return the text with these rules at its top, where they take precedence. */
+const char *
+pgq_rules_prepend(const char *rules, const char *text)
+{
+	return rules[0] == '\0' ? text : psprintf(HBA_MEMBERS_COMMENT "\n%s%s", rules, text);
+}
+
 /* Return a rule that admits a role with its password.  "address" is NULL if it is unknown. */
 char *
 pgq_rules_format(const char *type, const char *dbname, const char *role, const char *address)

@@ -28,6 +28,7 @@
 extern char *pgq_rules_quote_name(const char *name);
 extern bool pgq_rules_contain_lines(const char *text, const char *lines);
 extern bool pgq_rules_are_managed(const char *text);
+extern const char *pgq_rules_prepend(const char *rules, const char *text);
 extern char *pgq_rules_format(const char *type, const char *dbname, const char *role,
 							  const char *address);
 extern const char *pgq_rules_missing_rejections(const char *text);

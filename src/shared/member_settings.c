@@ -21,6 +21,25 @@ has_value(const PgqSettingsPlan *plan, const char *name, const char *value)
 	return strcmp(plan->get(plan, name), value) == 0;
 }
 
+/* Change a setting, unless it has this value already or the value is NULL. */
+void
+pgq_plan_value(PgqSettingsPlan *plan, const char *name, const char *value)
+{
+	if (value != NULL && !has_value(plan, name, value))
+		plan->change(plan, name, value);
+}
+
+/* Set the member's name, and its address on "host".  NULL keeps the current value. */
+void
+pgq_plan_identity(PgqSettingsPlan *plan, const char *name, const char *address, const char *host)
+{
+	pgq_plan_value(plan, "quorum.node_name", name);
+	pgq_plan_value(plan, "quorum.address", address);
+	if (address != NULL)
+		pgq_plan_value(plan, "listen_addresses",
+					   listen_addresses_override_for_host(host, plan->get(plan, "listen_addresses")));
+}
+
 /* Change the settings that replication, crash safety and pg_rewind depend on. */
 void
 pgq_plan_durability(PgqSettingsPlan *plan)
@@ -33,10 +52,8 @@ pgq_plan_durability(PgqSettingsPlan *plan)
 		plan->change(plan, "max_wal_senders", "10");
 	if (atoi(plan->get(plan, "max_replication_slots")) < 4)
 		plan->change(plan, "max_replication_slots", "10");
-	if (!has_value(plan, "fsync", "on"))
-		plan->change(plan, "fsync", "on");
-	if (!has_value(plan, "full_page_writes", "on"))
-		plan->change(plan, "full_page_writes", "on");
+	pgq_plan_value(plan, "fsync", "on");
+	pgq_plan_value(plan, "full_page_writes", "on");
 	if (has_value(plan, "data_sync_retry", "on"))
 		plan->change(plan, "data_sync_retry", "off");
 	if (has_value(plan, "hot_standby", "off"))
@@ -58,24 +75,34 @@ pgq_plan_recovery(PgqSettingsPlan *plan, const char *archive_mode)
 		has_value(plan, "quorum.restore_command", ""))
 		plan->change(plan, "quorum.restore_command", plan->get(plan, "restore_command"));
 	for (size_t i = 0; i < lengthof(targets); i++)
-	{
-		if (!has_value(plan, targets[i], ""))
-			plan->change(plan, targets[i], "");
-	}
+		pgq_plan_value(plan, targets[i], "");
 }
 
 /*
- * Return true if ssl_cert_file and ssl_key_file must be set to the cluster's certificate.  A
- * certificate that the server uses already is kept, except Debian's snakeoil.  "certificate" is the
- * value of ssl_cert_file, and "exists" tells whether there is such a file.
+ * Make the server offer TLS with the cluster's certificate, which the library does by default.  A
+ * certificate that the server uses already is kept, except Debian's snakeoil.  "has_default_file"
+ * tells whether PGQ_DEFAULT_CERT_FILE exists.
  */
-bool
-pgq_plan_replaces_certificate(bool ssl_is_on, const char *certificate, bool exists)
+void
+pgq_plan_certificate(PgqSettingsPlan *plan, bool ssl_is_configured, bool has_default_file)
 {
-	if (strcmp(certificate, PGQ_KEY_DIR_SERVER_PEM) == 0)
-		return false;
-	return ssl_is_on ? is_snakeoil_certificate(certificate) :
-		strcmp(certificate, PGQ_DEFAULT_CERT_FILE) != 0 || exists;
+	const char *certificate = plan->get(plan, "ssl_cert_file");
+	bool		is_replaced = has_value(plan, "ssl", "on") ? is_snakeoil_certificate(certificate) :
+		strcmp(certificate, PGQ_DEFAULT_CERT_FILE) != 0 || has_default_file;
+
+	if (ssl_is_configured)
+		pgq_plan_value(plan, "ssl", "on");
+	if (!is_replaced || strcmp(certificate, PGQ_KEY_DIR_SERVER_PEM) == 0)
+		return;
+	plan->change(plan, "ssl_cert_file", PGQ_KEY_DIR_SERVER_PEM);
+	plan->change(plan, "ssl_key_file", PGQ_KEY_DIR_SERVER_PEM);
+}
+
+/* Return quorum.secret_file for an encrypted cluster.  "exists" tells of PGQ_PLAIN_SECRET. */
+const char *
+pgq_plan_secret_file(const char *configured, bool exists)
+{
+	return strcmp(configured, PGQ_PLAIN_SECRET) == 0 && !exists ? PGQ_KEY_DIR_SECRET : configured;
 }
 
 /* Return true if the connection string gives the keyword a value that starts with "prefix". */

@@ -48,9 +48,12 @@ is_snakeoil_certificate(const char *path)
 	return path != NULL && strstr(path, "ssl-cert-snakeoil") != NULL;
 }
 
+extern void pgq_plan_value(PgqSettingsPlan *plan, const char *name, const char *value);
+extern void pgq_plan_identity(PgqSettingsPlan *plan, const char *name, const char *address, const char *host);
 extern void pgq_plan_durability(PgqSettingsPlan *plan);
 extern void pgq_plan_recovery(PgqSettingsPlan *plan, const char *archive_mode);
-extern bool pgq_plan_replaces_certificate(bool ssl_is_on, const char *certificate, bool exists);
+extern void pgq_plan_certificate(PgqSettingsPlan *plan, bool ssl_is_configured, bool has_default_file);
+extern const char *pgq_plan_secret_file(const char *configured, bool exists);
 extern const char *pgq_plan_conninfo(const char *given, bool uses_key_directory, bool uses_tls,
 									 bool uses_scram);
 extern bool pgq_conninfo_requires_tls(const char *conninfo);

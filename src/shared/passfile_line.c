@@ -6,6 +6,8 @@
  */
 #include "passfile_line.h"
 
+#include "common/fe_memutils.h"
+
 /* libpq removes carriage returns only from the end of a line. */
 static bool
 is_end_of_line(const char *text)
@@ -54,4 +56,21 @@ pgq_passfile_parse_line(const char *line, const char *role, char *password)
 	if (names_role)
 		return MATCH_ROLE;
 	return anywhere ? MATCH_ANY_ROLE_ANY_HOST : MATCH_ANY_ROLE_ONE_HOST;
+}
+
+/*
+ * Return the allocated password that a password file has for this role on all hosts, or NULL.  The
+ * text may be NULL, and is modified.
+ */
+char *
+pgq_passfile_find_password(char *text, const char *role)
+{
+	for (char *line; (line = strsep(&text, "\n")) != NULL;)
+	{
+		char	   *password = palloc(strlen(line) + 1);
+
+		if (strncmp(line, "*:*:*:", 6) == 0 && pgq_passfile_parse_line(line, role, password) == MATCH_ROLE)
+			return password;
+	}
+	return NULL;
 }

@@ -21,5 +21,6 @@ typedef enum PgqPassfileMatch
 
 pg_nodiscard extern PgqPassfileMatch pgq_passfile_parse_line(const char *line, const char *role,
 															 char *password);
+extern char *pgq_passfile_find_password(char *text, const char *role);
 
 #endif							/* PGQ_PASSFILE_LINE_H */

@@ -21,7 +21,7 @@
 #define GENERATE_HINT		"Create a secret file with \"openssl rand -hex 32\", and copy it to every host."
 
 /* What declared_secret_read() has read from the command's one secret file, which may be a pipe. */
-static const char *last_text = NULL;
+static char *last_text = NULL;
 
 /* Remove all white space and quotes, which editors, shells and templates add or drop. */
 static void
@@ -66,17 +66,12 @@ bool
 declared_secret_warn_if_guessable(const char *path)
 {
 	char	   *secret = last_text != NULL ? pg_strdup(last_text) : file_read_normalized(path);
-	char	   *line = secret != NULL ? strstr(secret, PGQ_SECRET_PREFIX) : NULL;
 	const char *reason;
 
 	if (secret == NULL)
 		return false;
-	if (line != NULL)
-	{
-		secret = line + strlen(PGQ_SECRET_PREFIX);
-		secret[strspn(secret, "0123456789abcdefABCDEF")] = '\0';
-	}
-	strip_decoration(secret);
+	if (strstr(secret, PGQ_SECRET_PREFIX) == NULL)
+		strip_decoration(secret);
 	reason = pgq_secret_find_guessable_part(secret);
 	if (reason == NULL)
 		return false;
@@ -109,7 +104,7 @@ declared_secret_read(const char *path)
 	last_text = pg_strdup(text);
 	line = strstr(text, PGQ_SECRET_PREFIX);
 	if (line != NULL && pgq_secret_format(line, strcspn(line, " \t\n\"'")) == PGQ_SECRET_FORMAT_2)
-		return pnstrdup(line, strcspn(line, " \t\n\"'"));
+		return last_text = pnstrdup(line, strcspn(line, " \t\n\"'"));
 	strip_decoration(text);
 	weakness = find_weakness(text);
 	if (weakness != NULL)

@@ -72,8 +72,7 @@ hba_prepend_member_rules(const char *path, const char *rules)
 	if (rules[0] == '\0')
 		return false;
 	if (is_writable)
-		file_write_durably_or_exit(path,
-								   psprintf(HBA_MEMBERS_COMMENT "\n%s%s", rules, old != NULL ? old : ""));
+		file_write_durably_or_exit(path, pgq_rules_prepend(rules, old != NULL ? old : ""));
 	else
 		advised_rules = psprintf("%s%s", rules, advised_rules);
 	if (!is_writable || (old != NULL && pgq_rules_are_managed(old)))

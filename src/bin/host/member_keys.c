@@ -52,19 +52,6 @@ secret_enables_encryption(const char *text)
 }
 
 /*
- * Return the contents of a new secret file: format 2 if "encrypted", otherwise format 1.
- */
-char *
-secret_generate(bool encrypted)
-{
-	char		line[PGQ_SECRET_LINE_SIZE];
-
-	if (encrypted && !pgq_secret_generate(line))
-		pg_fatal("could not generate random numbers");
-	return psprintf("%s\n", encrypted ? line : random_hex(32));
-}
-
-/*
  * Durably create the key directory in a data directory, unless it exists.
  */
 void

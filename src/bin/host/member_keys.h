@@ -12,7 +12,6 @@
 extern bool conninfo_uses_cluster_root(const char *conninfo);
 
 extern bool secret_enables_encryption(const char *text);
-extern char *secret_generate(bool encrypted);
 
 extern void key_directory_create(const char *directory);
 extern void member_keys_remove(const char *directory);

@@ -49,24 +49,6 @@ passfile_locate(const char *directory)
 	return psprintf("%s/" PGQ_PLAIN_PASSFILE, directory);
 }
 
-/* Return the password that a password file has for the user on all hosts, or NULL. */
-static char *
-read_password_from_file(const char *path, const char *user)
-{
-	char	   *text = file_read_text_if_exists(path);
-	char	   *line;
-
-	while ((line = strsep(&text, "\n")) != NULL)
-	{
-		char	   *password = pg_malloc(strlen(line) + 1);
-
-		if (strncmp(line, "*:*:*:", 6) == 0 &&
-			pgq_passfile_parse_line(line, user, password) == MATCH_ROLE)
-			return password;
-	}
-	return NULL;
-}
-
 /*
  * Return the user's password from the password files in a data directory, or NULL if there is none.
  * A role that the user has created may be in pg_quorum.pgpass even if the cluster is encrypted.
@@ -74,10 +56,10 @@ read_password_from_file(const char *path, const char *user)
 char *
 passfile_read_password(const char *directory, const char *user)
 {
-	char	   *password = read_password_from_file(passfile_locate(directory), user);
+	char	   *password = pgq_passfile_find_password(file_read_text_if_exists(passfile_locate(directory)), user);
 
 	return password != NULL ? password :
-		read_password_from_file(psprintf("%s/" PGQ_PLAIN_PASSFILE, directory), user);
+		pgq_passfile_find_password(file_read_text_if_exists(psprintf("%s/" PGQ_PLAIN_PASSFILE, directory)), user);
 }
 
 /*

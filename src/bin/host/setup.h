@@ -61,7 +61,7 @@ extern void setup_choose_secret(Setup *setup, const char *configured);
 extern void setup_secrets(const Setup *setup);
 extern bool setup_reload(PGconn *conn);
 extern const char *setup_complete_conninfo(const Setup *setup, PGconn *conn, const char *given);
-extern bool setup_plan_certificate(const Setup *setup, PGconn *conn, Settings *changes);
+extern void setup_plan_encryption(Setup *setup, PGconn *conn, PgqSettingsPlan *plan);
 
 /* Is it a primary, and if it is a member, does it lead? */
 extern bool setup_takes_writes(PGconn *conn);

@@ -48,8 +48,6 @@
 
 PG_FUNCTION_INFO_V1(pgq_configure_and_bootstrap);
 
-#define PASSWORD_BYTES	24
-
 /* The settings that the call has to change. */
 typedef struct Changes
 {
@@ -92,43 +90,25 @@ secret_enables_encryption(const char *path)
 static void
 reject_guessable_secret(const char *path)
 {
-	const char *next = pgq_text_file_read(path);
+	const char *text = pgq_text_file_read(path);
+	const char *reason = text != NULL ? pgq_secret_find_guessable_part(text) : NULL;
 
-	while (next != NULL && (next = strstr(next, PGQ_SECRET_PREFIX)) != NULL)
-	{
-		const char *reason;
-
-		next += strlen(PGQ_SECRET_PREFIX);
-		reason = pgq_secret_find_guessable_part(pnstrdup(next, strspn(next, "0123456789abcdefABCDEF")));
-		if (reason != NULL)
-			ereport(ERROR,
-					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-					 errmsg("the secret in \"%s\" can be guessed: %s", path, reason),
-					 errdetail("Anyone who knows the secret has superuser access to a cluster that uses it."),
-					 errhint("Remove the file, so that a new secret is generated.")));
-	}
+	if (reason != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the secret in \"%s\" can be guessed: %s", path, reason),
+				 errdetail("Anyone who knows the secret has superuser access to a cluster that uses it."),
+				 errhint("Remove the file, so that a new secret is generated.")));
 }
 
 /* Return the role's password from the files that a join token takes it from, or NULL. */
 static char *
 read_stored_password(void)
 {
-	static const char *const paths[] = {PGQ_KEY_DIR_PASSFILE, PGQ_PLAIN_PASSFILE};
+	char	   *password = pgq_passfile_find_password(pgq_text_file_read(PGQ_KEY_DIR_PASSFILE), REPLICATION_ROLE);
 
-	for (size_t i = 0; i < lengthof(paths); i++)
-	{
-		char	   *text = pgq_text_file_read(paths[i]);
-
-		for (char *line; (line = strsep(&text, "\n")) != NULL;)
-		{
-			char	   *password = palloc(strlen(line) + 1);
-
-			if (strncmp(line, "*:*:*:", 6) == 0 &&
-				pgq_passfile_parse_line(line, REPLICATION_ROLE, password) == MATCH_ROLE)
-				return password;
-		}
-	}
-	return NULL;
+	return password != NULL ? password :
+		pgq_passfile_find_password(pgq_text_file_read(PGQ_PLAIN_PASSFILE), REPLICATION_ROLE);
 }
 
 static void
@@ -145,19 +125,12 @@ write_key_file(const char *path, const char *text)
 static void
 create_keys(const char *secret_file)
 {
-	char		secret[PGQ_SECRET_LINE_SIZE];
-	char		random[PASSWORD_BYTES];
-	char		password[2 * PASSWORD_BYTES + 1] = "";
 	PgqSecrets	secrets;
 	PgqReport	why;
 
-	if (!pgq_secret_generate(secret) || !pg_strong_random(random, sizeof(random)))
+	if (!pgq_keys_create(pgq_file_exists(secret_file) ? NULL : secret_file,
+						 read_stored_password() != NULL ? NULL : PGQ_KEY_DIR_PASSFILE, true, write_key_file))
 		elog(ERROR, "could not generate random numbers");
-	(void) hex_encode(random, sizeof(random), password);
-	if (!pgq_file_exists(secret_file))
-		write_key_file(secret_file, psprintf("%s\n", secret));
-	if (read_stored_password() == NULL)
-		write_key_file(PGQ_KEY_DIR_PASSFILE, psprintf("*:*:*:" REPLICATION_ROLE ":%s\n", password));
 
 	/* The quorum worker would create them only after the reload that has to turn SSL on. */
 	if (!pgq_secrets_load(secret_file, &secrets, &why))
@@ -192,13 +165,6 @@ change_setting(PgqSettingsPlan *plan, const char *name, const char *value)
 		appendStringInfo(&changes->by_restart, "\nALTER SYSTEM SET %s = %s;", name, quote_literal_cstr(value));
 	else
 		changes->by_reload = pgq_config_prepend(name, value, changes->by_reload);
-}
-
-static void
-require_value(PgqSettingsPlan *plan, const char *name, const char *value)
-{
-	if (value != NULL && strcmp(get_setting(plan, name), value) != 0)
-		change_setting(plan, name, value);
 }
 
 /* Append the statement that adds this library to those that the server preloads. */
@@ -250,7 +216,6 @@ plan_settings(const char *name, const char *address, const char *secret_file)
 	Changes		changes = {0};
 	PgqSettingsPlan plan = {get_setting, change_setting, &changes};
 	char		host[QUORUM_HOST_SIZE];
-	bool		ssl_is_on = strcmp(get_setting(&plan, "ssl"), "on") == 0;
 	const char *conninfo = pgq_plan_conninfo(pgq_conninfo, !pgq_file_exists(PGQ_PLAIN_PASSFILE),
 											 true, true);
 
@@ -258,18 +223,10 @@ plan_settings(const char *name, const char *address, const char *secret_file)
 	initStringInfo(&changes.by_restart);
 	if (pgq_shared == NULL)
 		append_preload_statement(&changes.by_restart);
-	require_value(&plan, "quorum.node_name", name);
-	require_value(&plan, "quorum.address", address);
-	require_value(&plan, "listen_addresses", listen_addresses_override_for_host(host, ListenAddresses));
-	require_value(&plan, "quorum.secret_file", secret_file);
-	if (!ssl_is_on && pgq_find_setting("ssl")->source > PGC_S_DYNAMIC_DEFAULT)
-		change_setting(&plan, "ssl", "on");
-	if (pgq_plan_replaces_certificate(ssl_is_on, get_setting(&plan, "ssl_cert_file"),
-									  pgq_file_exists(PGQ_DEFAULT_CERT_FILE)))
-	{
-		change_setting(&plan, "ssl_cert_file", PGQ_KEY_DIR_SERVER_PEM);
-		change_setting(&plan, "ssl_key_file", PGQ_KEY_DIR_SERVER_PEM);
-	}
+	pgq_plan_identity(&plan, name, address, host);
+	pgq_plan_value(&plan, "quorum.secret_file", secret_file);
+	pgq_plan_certificate(&plan, pgq_find_setting("ssl")->source > PGC_S_DYNAMIC_DEFAULT,
+						 pgq_file_exists(PGQ_DEFAULT_CERT_FILE));
 	pgq_plan_durability(&plan);
 	pgq_plan_recovery(&plan, get_setting(&plan, "archive_mode"));
 
@@ -317,12 +274,6 @@ without_carriage_returns(const char *lines)
 	return result;
 }
 
-static const char *
-prepend_rules(const char *rules, const char *text)
-{
-	return rules[0] == '\0' ? text : psprintf(HBA_MEMBERS_COMMENT "\n%s%s", rules, text);
-}
-
 /*
  * Return pg_hba.conf with the members' rules at its top, where they take precedence, or NULL if it
  * has them.  Raises an error that lists them if the file is read-only.
@@ -346,7 +297,7 @@ plan_rules(const char *network, bool tls_only)
 				 errhint("Create the extension in another database.")));
 	lines = without_carriage_returns(old);
 	rejections = tls_only ? pgq_rules_missing_rejections(lines) : "";
-	admissions = pgq_rules_missing_for_networks(prepend_rules(rejections, lines), REPLICATION_ROLE,
+	admissions = pgq_rules_missing_for_networks(pgq_rules_prepend(rejections, lines), REPLICATION_ROLE,
 												database, &network, 1);
 	if (rejections[0] == '\0' && admissions[0] == '\0')
 		return NULL;
@@ -357,7 +308,7 @@ plan_rules(const char *network, bool tls_only)
 						elevel == ERROR ? "read-only" : "managed by another tool"),
 				 errhint("Add these lines at the top of the file's source%s:\n%s%s",
 						 elevel == ERROR ? ", and repeat the call" : "", admissions, rejections)));
-	return prepend_rules(admissions, prepend_rules(rejections, old));
+	return pgq_rules_prepend(admissions, pgq_rules_prepend(rejections, old));
 }
 
 /* Write the keys, the settings and the rules, and have the server load them. */
@@ -370,9 +321,7 @@ configure_server(const char *name, const char *address, const char *network)
 
 	/* The reload below applies whatever else the files contain, so plan for that. */
 	ProcessConfigFile(PGC_SIGHUP);
-	secret_file = pstrdup(pgq_secret_file);
-	if (strcmp(secret_file, PGQ_PLAIN_SECRET) == 0 && !pgq_file_exists(PGQ_PLAIN_SECRET))
-		secret_file = PGQ_KEY_DIR_SECRET;
+	secret_file = pgq_plan_secret_file(pstrdup(pgq_secret_file), pgq_file_exists(PGQ_PLAIN_SECRET));
 	if (!pgq_is_member())
 		changes = plan_settings(name, address, secret_file);
 	else if (strcmp(name, pgq_node_name) != 0 || strcmp(address, pgq_address) != 0)
