@@ -3,8 +3,11 @@
  *	  Pass the leader's description of a health problem on to the other members.
  *
  * Some problems are visible only to the leader, such as a failing WAL archive or a standby that
- * does not stream.  While there is one, the leader repeats it in a status message, so that
- * every member reports the same cluster health.  No election or commit depends on it.
+ * does not stream.  The leader repeats them in status messages, so that every member reports the
+ * same problems.  No election or commit depends on them.
+ *
+ * A message has room for one problem, so the leader's server supplies them in turn, in the order of
+ * the members' IDs.  A member that is skipped therefore has no problem any more.
  */
 #include "quorum_internal.h"
 
@@ -27,7 +30,15 @@ quorum_leader_send_problem_text(QuorumNode *node, QuorumUpdate *update)
 		leading->reported_at == 0)
 		return;
 	leading->reported_at = has_problem ? node->now.mono : 0;
+	leading->reported = node->facts.reason.member;
 	quorum_emit_status_to_all(node, update);
+}
+
+/* Return true if the turn of a member came after that of "previous" and before that of "next". */
+static bool
+is_skipped(QuorumNodeId id, QuorumNodeId previous, QuorumNodeId next)
+{
+	return previous < next ? id > previous && id < next : id > previous || id < next;
 }
 
 /*
@@ -38,9 +49,20 @@ quorum_leader_send_problem_text(QuorumNode *node, QuorumUpdate *update)
 void
 quorum_store_leader_problem_text(QuorumNode *node, const QuorumMessage *message)
 {
+	QuorumFollowing *following = &node->following;
+	QuorumNodeId member = message->reason.member;
+	bool		forgets_all = member == QUORUM_NO_NODE || node->now.mono >= following->report_until;
+
 	if (message->from != node->leader || message->term != node->hard.term ||
-		message->role != QUORUM_ROLE_LEADER || !node->following.gate_open)
+		message->role != QUORUM_ROLE_LEADER || !following->gate_open)
 		return;
-	node->following.report = message->reason;
-	node->following.report_until = node->now.mono + 2 * REPORT_INTERVAL_US + node->config.lease_us;
+	for (QuorumPeer *peer = node->peers; peer < node->peers + node->hard.members.count; peer++)
+	{
+		if (peer->id == member)
+			peer->leader_report = message->reason;
+		else if (forgets_all || is_skipped(peer->id, following->reported, member))
+			peer->leader_report = (QuorumReason) {0};
+	}
+	following->reported = member;
+	following->report_until = node->now.mono + 2 * REPORT_INTERVAL_US + node->config.lease_us;
 }

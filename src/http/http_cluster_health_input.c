@@ -22,17 +22,6 @@ is_cascading_standby(const QuorumView *view, const QuorumMemberView *member)
 		member->stream_term == view->term;
 }
 
-/* Add the problem that the leader has reported to this standby, if it concerns the member. */
-static void
-apply_leader_report(const QuorumView *view, const QuorumMemberView *member,
-					PgqMemberHealth *health)
-{
-	if (view->leader_report.member != member->member.id)
-		return;
-	health->reported = view->leader_report.text;
-	health->reported_kind = pgq_reason_kind(&view->leader_report);
-}
-
 /*
  * Return true if this node knows that the standby at the given index receives no WAL.  The leader
  * knows that about every standby, and a standby about itself and from the leader's report.
@@ -42,7 +31,6 @@ http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 {
 	const QuorumView *view = &snapshot->view;
 	const QuorumMemberView *member = &view->members[index];
-	PgqMemberHealth reported = {0};
 
 	/* A witness without a vote is listed as a learner. */
 	if (member->is_leader || member->member.kind == QUORUM_WITNESS ||
@@ -60,8 +48,7 @@ http_member_lacks_stream(const HttpSnapshot *snapshot, const HttpLiveStatus *liv
 		(member->report.read_obstacle == QUORUM_READS_NOT_READY ||
 		 member->report.read_obstacle == QUORUM_READS_NOT_STREAMING))
 		return true;
-	apply_leader_report(view, member, &reported);
-	return reported.reported_kind == PGQ_PROBLEM_NO_WAL;
+	return pgq_reason_kind(&member->leader_report) == PGQ_PROBLEM_NO_WAL;
 }
 
 /*
@@ -101,7 +88,8 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 		health->own_reason = QUORUM_FULL_TEXT;
 		health->own_kind = PGQ_PROBLEM_DISK_FULL;
 	}
-	apply_leader_report(view, member, health);
+	health->reported = member->leader_report.text[0] != '\0' ? member->leader_report.text : NULL;
+	health->reported_kind = pgq_reason_kind(&member->leader_report);
 }
 
 /*

@@ -556,10 +556,12 @@ test_problem_kinds(void)
 	snapshot.notice = (QuorumReason) {0};
 	for (size_t i = 0; i < sizeof(reports) / sizeof(reports[0]); i++)
 	{
-		snapshot.view.leader_report = (QuorumReason) {(uint8_t) reports[i].kind, reports[i].member, "other words"};
+		QuorumReason *report = &snapshot.view.members[reports[i].member - 1].leader_report;
+
+		*report = (QuorumReason) {(uint8_t) reports[i].kind, reports[i].member, "other words"};
 		test_claim(PAGE_HAS("Degraded: ", "other words", reports[i].advice), "the kind alone selects the advice");
+		*report = (QuorumReason) {0};
 	}
-	snapshot.view.leader_report = (QuorumReason) {0};
 	for (size_t i = 0; i < sizeof(obstacles) / sizeof(obstacles[0]); i++)
 	{
 		pgq_reason_set(&snapshot.notice, pgq_reason_kind_of_text(obstacles[i]), "%s", obstacles[i]);

@@ -63,6 +63,7 @@ test_leader(void)
 	test_claim(count >= 5 && count <= 10, "a problem is repeated, at most once a second");
 	quorum_view(&host.node, &view);
 	test_claim(is_report(&view.members[0].reason, ""), "the leader does not take its report for its own problem");
+	test_claim(view.reported == 3, "its server learns whose problem was sent");
 	host.facts.reason = report("");
 	(void) test_facts(&host);
 	test_claim(count_reports(5000 * MS, "") == 1, "its end is sent once");
@@ -87,7 +88,7 @@ shows(const char *text)
 	static QuorumView view;
 
 	quorum_view(&host.node, &view);
-	return view.leader == 2 && is_report(&view.leader_report, text);
+	return view.leader == 2 && is_report(&view.members[2].leader_report, text);
 }
 
 static void
@@ -113,10 +114,42 @@ test_follower(void)
 	test_claim(shows(""), "... or no longer repeated");
 }
 
+/* Deliver a report about a member.  Returns the IDs of all members with a problem, as digits. */
+static int
+problems_after_report(QuorumNodeId member)
+{
+	static QuorumView view;
+	QuorumMessage message = test_from(&host, 2, QUORUM_MSG_STATUS, 2);
+	int			digits = 0;
+
+	message.role = QUORUM_ROLE_LEADER;
+	message.reason = report(member != QUORUM_NO_NODE ? PROBLEM : "");
+	message.reason.member = member;
+	(void) test_message(&host, &message);
+	quorum_view(&host.node, &view);
+	for (int i = 0; i < view.member_count; i++)
+		if (view.members[i].leader_report.text[0] != '\0')
+			digits = 10 * digits + (int) view.members[i].member.id;
+	return digits;
+}
+
+static void
+test_several_problems(void)
+{
+	test_claim(problems_after_report(1) == 1, "an expired report does not return with a new one");
+	test_claim(problems_after_report(2) == 12 && problems_after_report(3) == 123 && problems_after_report(1) == 123,
+			   "a follower keeps the problem of each member");
+	test_claim(problems_after_report(3) == 13, "... until the leader skips that member");
+	test_claim(problems_after_report(2) == 23, "... also when it begins the next round");
+	test_claim(problems_after_report(2) == 2, "... or repeats the only problem");
+	test_claim(problems_after_report(3) == 23 && problems_after_report(QUORUM_NO_NODE) == 0, "... or has none");
+}
+
 int
 main(void)
 {
 	test_leader();
 	test_follower();
+	test_several_problems();
 	return test_done();
 }

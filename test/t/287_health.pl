@@ -53,6 +53,24 @@ sub all_report
 	return;
 }
 
+# Wait until quorum.problems on each member has exactly the problems that status lists there.
+sub all_list_the_same
+{
+	my ($what, $count) = @_;
+
+	for my $number (1 .. 3)
+	{
+		my $compare = sub {
+			my @listed = @{ decode_json((on($number, 'status', '--json'))[1])->{problems} };
+			my $rows = ask($number, q{SELECT problem FROM quorum.problems WHERE severity <> 'note'}) // '';
+
+			return $rows eq join("\n", @listed) ? scalar @listed : join("\n", @listed, 'but the view has', $rows);
+		};
+		is_eventually($compare, $count, "$what: quorum.problems on n$number has all problems of status");
+	}
+	return;
+}
+
 # ---- every subcommand in every output format ---------------------------------------------------
 
 my $secret_file = "$scratch/secret";
@@ -230,6 +248,7 @@ sub set_read_only
 
 set_read_only('on', 3, 2, 1);
 all_report('read-only', qr/n1: [^\n]*default_transaction_read_only/, 1 .. 3);
+all_list_the_same('read-only', 4);
 like((on(3, 'check'))[1], qr/^FAIL n1: .*default_transaction_read_only/m, '... check names it');
 set_read_only('off', 1, 2, 3);
 wait_until_healthy();

@@ -65,9 +65,10 @@ pgq_check_worker_hash_state(const QuorumView *view)
 {
 	uint32		hash = hash_combine(view->term, view->leader);
 
-	hash = hash_combine(hash, murmurhash32(view->leader_report.kind << 1 | view->electable));
+	hash = hash_combine(hash, murmurhash32(view->electable));
 	for (const QuorumMemberView *m = view->members; m < view->members + view->member_count; m++)
-		hash = hash_combine(hash, murmurhash32(m->reason.kind << 16 | m->has_left << 15 |
+		hash = hash_combine(hash, murmurhash32((uint32) m->leader_report.kind << 24 |
+											   m->reason.kind << 16 | m->has_left << 15 |
 											   m->report.read_obstacle << 3 |
 											   m->member.left_out << 2 | m->heard << 1 |
 											   (m->report.replay_state == QUORUM_LAG_PAUSED)));

@@ -8,7 +8,7 @@
  * quorum.history that of each member.  This code runs in the quorum worker.
  *
  * So that all members report the same health, a standby sends its own problem to the leader, and
- * the leader sends one problem to all members (see quorum_leader_health_text.c).
+ * the leader sends those of all members (see quorum_leader_health_text.c).
  */
 #include "postgres.h"
 
@@ -45,9 +45,10 @@ typedef struct ProblemRecord
 	char		text[PGQ_HISTORY_DETAIL_SIZE];	/* as last recorded; empty = not recorded yet */
 } ProblemRecord;
 
-/* Results of the last tick: this server's own problem, and on a leader that of any member. */
+/* Results of the last tick: this server's own problem, and on a leader those of all members. */
 static QuorumReason own_problem;
-static QuorumReason member_problem;
+static QuorumReason member_problems[QUORUM_MAX_NODES];
+static int	member_problem_count;
 
 /* Classify the health of the cluster that this server leads.  "reason" is its status reason. */
 static void
@@ -65,23 +66,21 @@ classify_cluster(const QuorumView *view, const QuorumReason *reason, PgqHealthRe
 	http_build_health_report(&snapshot, &live, report);
 }
 
-/*
- * Set member_problem, which must be empty, to what the other members must learn from the leader.
- * That is the leader's own problem, or otherwise the first one of a reachable member.
- */
+/* Add to member_problems what the other members must learn from the leader. */
 static void
-choose_problem_for_peers(const QuorumView *view, const PgqHealthReport *report)
+collect_problems_for_peers(const QuorumView *view, const PgqHealthReport *report)
 {
 	for (int i = 0; i < report->member_problem_count; i++)
 	{
 		const PgqProblem *problem = &report->problems[i];
+		QuorumReason *reason;
 
 		if (problem->member == NULL || problem->kind == PGQ_PROBLEM_UNREACHABLE ||
-			problem->kind == PGQ_PROBLEM_UNTESTED ||
-			(member_problem.member != QUORUM_NO_NODE && problem->member != report->leader))
+			problem->kind == PGQ_PROBLEM_UNTESTED || member_problem_count == QUORUM_MAX_NODES)
 			continue;
-		pgq_reason_set(&member_problem, problem->kind, "%s", problem->text);
-		member_problem.member = quorum_view_find_name(view, problem->member)->member.id;
+		reason = &member_problems[member_problem_count++];
+		pgq_reason_set(reason, problem->kind, "%s", problem->text);
+		reason->member = quorum_view_find_name(view, problem->member)->member.id;
 	}
 }
 
@@ -231,7 +230,8 @@ pgq_log_cluster_health_if_changed(const QuorumView *view)
 	(void) pgq_reason_for_node_status(view, &reason);
 	kind = pgq_reason_kind(&reason);
 	record_unreadable_archive(view, kind, reason.text);
-	own_problem = member_problem = (QuorumReason) {0};
+	own_problem = (QuorumReason) {0};
+	member_problem_count = 0;
 
 	/*
 	 * A certificate problem comes from QuorumFacts.reason; copied back, it would never end.  The
@@ -243,15 +243,31 @@ pgq_log_cluster_health_if_changed(const QuorumView *view)
 	if (view->role != QUORUM_ROLE_LEADER || !pgq_gate_is_open())
 		return;
 	classify_cluster(view, &reason, &report);
-	choose_problem_for_peers(view, &report);
+	collect_problems_for_peers(view, &report);
 	record_problems(view, &report);
 	if (view->outlook.voters >= VOTERS_MIN)
 		log_stable_change(view, &report);
 }
 
-/* Return QuorumFacts.reason as of the last tick.  Called in the quorum worker. */
+/*
+ * Return QuorumFacts.reason as of the last tick.  On a primary, that is the problem of the member
+ * whose turn is next.  Called in the quorum worker.
+ */
 const QuorumReason *
 pgq_health_get_problem_for_peers(bool is_primary)
 {
-	return is_primary ? &member_problem : &own_problem;
+	static const QuorumReason none;
+	const QuorumReason *next = &none;
+	QuorumNodeId first = pgq_engine_view()->reported + 1;
+
+	if (!is_primary)
+		return &own_problem;
+
+	/* The unsigned differences wrap around, so that lower IDs follow the highest one. */
+	for (int i = 0; i < member_problem_count; i++)
+	{
+		if (next == &none || member_problems[i].member - first < next->member - first)
+			next = &member_problems[i];
+	}
+	return next;
 }
