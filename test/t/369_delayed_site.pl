@@ -1,5 +1,5 @@
 # Test that in "pg_quorum takeover" a delayed standby at the target site becomes neither leader nor voter, and does not
-# block the takeover.
+# block the takeover.  Test that a call of quorum.takeover() that has timed out can be repeated.
 
 use QuorumTest;
 
@@ -64,5 +64,25 @@ $cluster->wait_until(
 		  /n2 is now the leader and accepts writes.*\n0$/s;
 	});
 pass('it takes over when it is late no more');
+
+# ---- a call that times out ----
+
+$cluster->start($east);
+$cluster->wait_for_answer('n1 follows n2', $east, 'SELECT leader, term = timeline FROM quorum.status', 'n2|t');
+$cluster->kill_all($late);
+
+# No promotion ends within a microsecond, so the repetition finds it in progress.
+my $session = $cluster->session($east);
+$cluster->wait_until('the lease is over',
+	sub { !defined $session->ask(q{SELECT quorum.takeover('east', '1 us')}, 60) && $session->error !~ /lease|leader is running/ });
+like($session->error, qr/does not accept writes yet/, 'quorum.takeover() times out');
+my $term = $cluster->ask($east, 'SELECT term FROM quorum.status');
+for my $when ('during', 'after')
+{
+	$session->ask(q{SELECT quorum.takeover('east')}, 90);
+	is($session->error, '', "... and can be repeated $when the promotion");
+}
+is($cluster->ask($east, 'SELECT term FROM quorum.status'), $term, '... without another takeover');
+ok(defined $cluster->ask($east, 'CREATE TABLE taken_over ()'), '... and the member accepts writes');
 
 done_testing();
