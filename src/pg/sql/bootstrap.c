@@ -456,7 +456,7 @@ pgq_configure_and_bootstrap(PG_FUNCTION_ARGS)
 						 DatumGetCString(DirectFunctionCall1(cidr_out, PG_GETARG_DATUM(2))));
 	if (uses_our_role(pgq_conninfo))
 		create_role();
-	if (!pgq_is_member())
+	if (!pgq_resume_bootstrap(timeout_us) && !pgq_is_member())
 		PG_RETURN_INT32(pgq_create_cluster(timeout_us));
 	PG_RETURN_INT32(pgq_shared->boot_node_id != QUORUM_NO_NODE ?
 					pgq_shared->boot_node_id : PGQ_BOOTSTRAP_NODE_ID);

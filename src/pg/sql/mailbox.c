@@ -69,6 +69,24 @@ pgq_try_worker(const QuorumAdmin *wanted, int64 timeout_us)
 	return !outcome.failed;
 }
 
+/*
+ * If no caller has received the outcome of the last request, and that has this type, wait for it.
+ * Returns true if there is such a request, and it has succeeded.
+ */
+bool
+pgq_request_resume(QuorumAdminType type, int64 timeout_us)
+{
+	PgqRequest	last;
+
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	last = pgq_shared->request;
+	LWLockRelease(pgq_shared->lock);
+	if (!last.taken || last.collected || last.admin.type != type)
+		return false;
+	wait_for_outcome(last.id, timeout_us, &last);
+	return !last.failed;
+}
+
 static pg_noinline void
 wait_for_outcome(uint64 id, int64 timeout_us, PgqRequest *outcome)
 {
