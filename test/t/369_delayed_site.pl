@@ -73,8 +73,12 @@ $cluster->kill_all($late);
 
 # No promotion ends within a microsecond, so the repetition finds it in progress.
 my $session = $cluster->session($east);
-$cluster->wait_until('the lease is over',
-	sub { !defined $session->ask(q{SELECT quorum.takeover('east', '1 us')}, 60) && $session->error !~ /lease|leader is running/ });
+$cluster->wait_until(
+	'the lease is over',
+	sub {
+		!defined $session->ask(q{SELECT quorum.takeover('east', '1 us')}, 60)
+		  && $session->error !~ /lease|leader is running/;
+	});
 like($session->error, qr/does not accept writes yet/, 'quorum.takeover() times out');
 my $term = $cluster->ask($east, 'SELECT term FROM quorum.status');
 for my $when ('during', 'after')
