@@ -4,12 +4,14 @@
 # A workload is a hash of functions that take a cluster.  "run" is measured, and does the same amount of work on each
 # call.  It may return its own duration in seconds, to exclude a part such as the logins.  "before" and "after" surround
 # each run, and "setup" and "cleanup" all runs.  "note" returns a text about a run of pg_quorum, for the table.
+# "bytes" returns how much a run has written.
 package BenchWorkloads;
 
 use strict;
 use warnings;
 use File::Path ();
 use QuorumNodes;
+use RecycledWal;
 
 my $wait_s = 600;
 my $scale = 20;
@@ -157,15 +159,34 @@ sub subscription
 		cleanup => sub { drop_backlog(($ends->(@_))[0]) });
 }
 
+sub remove_recycled_wal
+{
+	my ($cluster, $node) = @_;
+	my $current = $cluster->query($cluster->{leader}, 'SELECT pg_walfile_name(pg_current_wal_lsn())');
+
+	RecycledWal::remove($node, $current, "$cluster->{workspace}/spare");
+	File::Path::remove_tree("$cluster->{workspace}/spare");
+	return;
+}
+
+sub bytes_of_walreceiver
+{
+	my ($cluster) = @_;
+	my $pid = $cluster->query(($cluster->nodes)[2], 'SELECT pid FROM pg_stat_wal_receiver');
+
+	return (map { /^wchar: (\d+)/ } QuorumNodes::read_lines("/proc/$pid/io"))[0];
+}
+
 sub catch_up
 {
-	my ($round_trip_ms) = @_;
+	my ($round_trip_ms, $has_no_recycled_wal) = @_;
 
 	return (
 		is_large => 1,
 		before => sub {
 			my ($cluster) = @_;
 			stop($cluster, ($cluster->nodes)[2], 'fast');
+			remove_recycled_wal($cluster, ($cluster->nodes)[2]) if $has_no_recycled_wal;
 			fill_megabytes($cluster);
 			QuorumNodes::network()->slow(@$_, $round_trip_ms / 2, 0, 0) for $round_trip_ms ? ([ 1, 3 ], [ 3, 1 ]) : ();
 		},
@@ -273,6 +294,7 @@ our @all = (
 	{ name => 'subscriber', subscription(sub { return ($_[0]{outside}, $_[0]) }) },
 	{ name => 'catch_up', catch_up(0) },
 	{ name => 'catch_up_40ms', catch_up(40) },
+	{ name => 'catch_up_no_recycled', catch_up(0, 1), bytes => \&bytes_of_walreceiver },
 	{
 		name => 'join',
 		is_large => 1,

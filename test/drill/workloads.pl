@@ -115,9 +115,10 @@ sub take_turn
 	my $seconds = $workload->{run}->($cluster) // time() - $began;
 	my $cpu = settle($cluster, $workload) - $cpu_before;
 	my $note = $workload->{note} && $cluster->{extension} ? $workload->{note}->($cluster) : undef;
+	my $bytes = $workload->{bytes} && $workload->{bytes}->($cluster);
 	$workload->{after}->($cluster) if $workload->{after};
 	$workload->{is_large} ? checkpoint($cluster) : BenchWorkloads::await_replay($cluster);
-	return { seconds => $seconds, cpu => $cpu, note => $note };
+	return { seconds => $seconds, cpu => $cpu, note => $note, bytes => $bytes };
 }
 
 sub format_ratios { my (@ratios) = @_; return sprintf '%.2f (%.2f to %.2f)', with_interval(@ratios) }
@@ -146,6 +147,8 @@ sub compare
 	  median(map { $_->[0]{seconds} } @pairs), median(map { $_->[1]{seconds} } @pairs),
 	  format_ratios(map { $_->[0]{seconds} / $_->[1]{seconds} } @pairs),
 	  format_ratios(map { $_->[1]{cpu} / $_->[0]{cpu} } @pairs);
+	printf "| %s, bytes written: %s |\n", $workload->{name}, format_ratios(map { $_->[1]{bytes} / $_->[0]{bytes} } @pairs)
+	  if $workload->{bytes};
 	return;
 }
 

@@ -1,19 +1,18 @@
 /*
  * recycled_segments.c
- *	  Carry preallocated WAL segments over to the new timeline at a promotion.
+ *	  Spare a standby the work of creating and removing preallocated WAL segments.
  *
  * A standby keeps up to max_wal_size of recycled segments, named for future positions of its
  * timeline.  Before a promoted server admits clients, RemoveNonParentXlogFiles() removes them, with
  * an fsync for each.  That takes about a second per gigabyte, and the new leader must then create
  * them again.  We rename them to the new timeline first, so that there is nothing to remove.
  *
- * The renames need not be durable: a recycled segment has no valid contents under either name.
- *
- * Runs in the startup process, right before the new timeline is created (see promote.c).  No other
- * process may install a segment at that time.
+ * A backlog is usually larger than the recycled segments.  PostgreSQL would write the rest twice,
+ * because it fills each new segment with zeros first.  We only reserve the space.
  */
 #include "postgres.h"
 
+#include <fcntl.h>
 #include <unistd.h>
 
 #include "access/xlog.h"
@@ -57,7 +56,11 @@ may_hold_wal(const char *path, XLogSegNo segno)
 
 /*
  * Rename the unused segments of older timelines to timeline new_tli.  A segment that cannot be
- * renamed is left to PostgreSQL.
+ * renamed is left to PostgreSQL.  The renames need not be durable: a recycled segment has no valid
+ * contents under either name.
+ *
+ * Runs in the startup process, right before the new timeline is created (see promote.c).  No other
+ * process may install a segment at that time.
  *
  * A restart forgets how much of an incomplete record had been received.  Its complete segments have
  * an archive status file, and we read the header of the first unused segment.  PostgreSQL cannot
@@ -88,4 +91,35 @@ pgq_recycled_segments_move_to_timeline(TimeLineID new_tli)
 			(void) rename(from, to);
 	}
 	FreeDir(directory);
+}
+
+/*
+ * Create the segment that contains lsn without writing it, if it is missing and the sender's WAL
+ * already extends beyond it.  Called in the walreceiver, before it writes the WAL at lsn.
+ *
+ * The zeros make many small flushes faster, which a complete segment does not get.  They also turn
+ * a full disk into an ERROR, where a failed write of WAL is a PANIC.  So if the file system cannot
+ * reserve the space, the segment is left to PostgreSQL.
+ */
+void
+pgq_recycled_segments_reserve(TimeLineID tli, XLogRecPtr lsn, XLogRecPtr sender_end)
+{
+	static XLogSegNo last_segno = 0;
+	XLogSegNo	segno = lsn / wal_segment_size;
+	char		path[MAXPGPATH];
+	int			fd;
+
+	if (segno == last_segno || segno >= sender_end / wal_segment_size || !wal_init_zero)
+		return;
+	last_segno = segno;
+	XLogFilePath(path, tli, segno, wal_segment_size);
+	if (access(path, F_OK) == 0 || errno != ENOENT)
+		return;
+
+	wal_init_zero = false;		/* an error ends this process */
+	fd = XLogFileInit(segno, tli);
+	wal_init_zero = true;
+	if (fallocate(fd, 0, 0, wal_segment_size) != 0)
+		(void) unlink(path);
+	close(fd);
 }
