@@ -24,6 +24,7 @@ my $leader = $cluster->leader;
 $leader->safe_psql('postgres', <<'SQL');
 CREATE TABLE t (word text);
 CREATE TABLE copied (word text);
+SELECT lo_create(7777);
 CREATE FUNCTION read_later() RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
 	RAISE DEBUG '%', pause();
@@ -41,6 +42,8 @@ my %reads = (
 	'a DO block' => 'DO $$ BEGIN PERFORM read_later(); END $$',
 	'a notice' => q{DO $$ BEGIN RAISE NOTICE '%', read_later(); END $$},
 	'a notice of a running query' => 'DO $$ BEGIN RAISE DEBUG $x$%$x$, pause(); PERFORM announce(word) FROM t; END $$',
+	'a nested query without a table' => q{DO $$ DECLARE w text := pause(); BEGIN
+		SELECT encode(lo_get(7777), 'escape') INTO w; RAISE NOTICE '%', w; END $$},
 	'a nested write' => q{DO $$ DECLARE w text := pause(); BEGIN
 		INSERT INTO copied SELECT word FROM t RETURNING word INTO w; RAISE NOTICE '%', w; END $$});
 
@@ -50,13 +53,13 @@ $_->ask('SELECT 1') for values %sessions;
 unlink $leader->data_dir . '/no_signal';
 
 # A session that waits for another one to read a catalog page would also notice the pipe, and exit without a message.
-$_->ask('SELECT announce(word) FROM t, LATERAL (SELECT FROM copied) c') for values %sessions;
+$_->ask('SELECT lo_get(7777); SELECT announce(word) FROM t, LATERAL (SELECT FROM copied) c') for values %sessions;
 
 my $worker = $cluster->ask($leader, 'SELECT worker_pid FROM quorum.status');
 $sessions{$_}->send($reads{$_}) for keys %reads;
 my $running = q{SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query ~ 'read_[l]ater|[p]ause'};
 $cluster->wait_until('the readers run', sub { $cluster->ask($leader, $running) == keys %reads });
-my ($writer) = $cluster->write_alone($leader, q{INSERT INTO t VALUES ('unconfirmed')});
+my ($writer) = $cluster->write_alone($leader, q{INSERT INTO t SELECT 'unconfirmed' FROM lo_put(7777, 0, 'unconfirmed')});
 my @processes = $cluster->processes($leader);
 my $postmaster = $cluster->postmaster_pid($leader);
 

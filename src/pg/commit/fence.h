@@ -80,6 +80,8 @@ extern void pgq_fence_end_utility(PgqUtility kind) pg_attribute_hot;
 
 /* ---- fence_reads.c ------------------------------------------------------ */
 
+extern bool pgq_fence_is_nested_computation(const PlannedStmt *pstmt) pg_attribute_hot;
+
 /*
  * Checks around ExecutorRun() that keep a server from answering queries after it has lost its
  * leadership.

@@ -21,6 +21,7 @@
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "nodes/plannodes.h"
+#include "optimizer/optimizer.h"
 #include "tcop/pquery.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
@@ -124,6 +125,22 @@ pgq_fence_confirm_read(void)
 		refuse("read");
 	if (is_top_level() && !await_subscriptions(NULL))
 		refuse_unconfirmed("read");
+}
+
+/*
+ * Return true if a function runs this query, and it merely applies immutable built-in functions to
+ * its parameters.  Such a query reads nothing, so it needs no check.
+ */
+bool
+pgq_fence_is_nested_computation(const PlannedStmt *pstmt)
+{
+	const Plan *plan = pstmt->planTree;
+
+	/* A plan depends on each function and domain that is not built in. */
+	return depth > 0 && pstmt->relationOids == NIL && pstmt->invalItems == NIL &&
+		pstmt->subplans == NIL && IsA(plan, Result) && plan->lefttree == NULL && plan->qual == NIL &&
+		((const Result *) plan)->resconstantqual == NULL &&
+		!contain_mutable_functions((Node *) plan->targetlist);
 }
 
 /*
