@@ -201,6 +201,31 @@ for my $case (
 	sql($case->[1]);
 }
 
+# ---- a backlog on the publisher ----
+
+# The publisher sends each transaction over a second after its commit, when the worker is idle.
+my $decoder = on_publisher('SELECT pid FROM pg_stat_replication');
+
+sub send_late
+{
+	QuorumProcesses::suspend($decoder);
+	on_publisher('INSERT INTO t SELECT max(id) + 1 FROM t');
+	my $committed = on_publisher('SELECT clock_timestamp()');
+	$cluster->wait_until('the transaction is old', sub { on_publisher("SELECT now() - '$committed' > '1 s'") eq 't' });
+	kill 'CONT', $decoder;
+	return on_publisher('SELECT pg_current_wal_lsn()');
+}
+
+reload();
+$end = send_late();
+$cluster->wait_until('the first late transaction', sub { is_confirmed($end) });
+QuorumProcesses::suspend(@senders);
+$end = send_late();
+is_eventually(\&rows, published_rows(), 'a backlog on the publisher is applied without waiting');
+like(outcome('TABLE t'), qr/not confirmed by a quorum/, '... but a reader waits');
+is_held_back($end, '... and the publisher is not told');
+resume($end);
+
 # ---- a switchover ----
 
 my $worker_starts =

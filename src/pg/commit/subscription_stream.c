@@ -42,11 +42,16 @@
 
 #define KEEPALIVE_MS		250
 #define SLOT_POLL_MS		50
+#define LATE_US				USECS_PER_SEC	/* from the publisher's commit until it is sent */
 #define END_TIMEOUT_US		(60 * UINT64CONST(1000000))
 
 /* A standby status update has 'r', the write, flush and apply LSNs, the time, and a flag. */
 #define REPLY_FLUSH_OFFSET	9
 #define REPLY_SIZE			34
+
+/* An XLogData header ends with the send time.  A commit message has 'C', flags, two LSNs, time. */
+#define SEND_TIME_OFFSET	(PGQ_XLOGDATA_HEADER_SIZE - 8)
+#define COMMIT_TIME_OFFSET	(PGQ_XLOGDATA_HEADER_SIZE + 18)
 
 /* A position of the publisher, and the local WAL that contains the changes up to it. */
 typedef struct Report
@@ -70,6 +75,7 @@ static uint64 oldest_since;
 
 static bool is_idle = false;	/* the last attempt to receive found no message */
 static bool has_committed;		/* a transaction has ended since the worker was last idle */
+static bool is_late;			/* the last transaction came from a backlog of the publisher */
 
 static TimeoutId timer;
 static int	timer_ms = 0;		/* 0 while the timer is off */
@@ -191,17 +197,25 @@ send_confirmed(WalReceiverConn *conn, const char *buffer, int nbytes)
 	(real_functions->walrcv_send) (conn, reply, sizeof(reply));
 }
 
-/* Prepare for the commit that a logical replication message of this type causes, if any. */
+/*
+ * Prepare for the commit that a logical replication message causes, if any.  A worker that is faster
+ * than the publisher's decoding is often idle, so a backlog also shows in the age of a transaction.
+ */
 static void
-note_message(char type)
+note_message(const char *message, int length)
 {
+	char		type = message[PGQ_XLOGDATA_HEADER_SIZE];
+	bool		was_late = is_late;
 	bool		finishes_prepared = type == LOGICAL_REP_MSG_COMMIT_PREPARED ||
 		type == LOGICAL_REP_MSG_ROLLBACK_PREPARED;
 
 	if (!finishes_prepared && type != LOGICAL_REP_MSG_COMMIT && type != LOGICAL_REP_MSG_PREPARE &&
 		type != LOGICAL_REP_MSG_STREAM_COMMIT && type != LOGICAL_REP_MSG_STREAM_PREPARE)
 		return;
-	pgq_subscription_commit_set_backlog(has_committed);
+	is_late = type == LOGICAL_REP_MSG_COMMIT && length >= COMMIT_TIME_OFFSET + 8 &&
+		pgq_message_uint64(message + SEND_TIME_OFFSET) >
+		pgq_message_uint64(message + COMMIT_TIME_OFFSET) + LATE_US;
+	pgq_subscription_commit_set_backlog(has_committed || (was_late && is_late));
 	has_committed = true;
 	if (finishes_prepared)
 		pgq_fence_begin_applied_two_phase();
@@ -236,11 +250,12 @@ receive_and_confirm(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 	is_idle = length == 0;
 	update_timer();
 	if (length > PGQ_XLOGDATA_HEADER_SIZE && (*buffer)[0] == 'w')
-		note_message((*buffer)[PGQ_XLOGDATA_HEADER_SIZE]);
+		note_message(*buffer, length);
 	else if (is_idle && has_committed)
 	{
 		/* Readers and the publisher would otherwise wait for the WAL writer. */
-		XLogFlush(XactLastCommitEnd);
+		if (!is_late)
+			XLogFlush(XactLastCommitEnd);
 		has_committed = false;
 	}
 	return length;
