@@ -3,15 +3,16 @@
 #	Tests the Helm chart on a Kubernetes cluster with three nodes, under a writing client: make kubernetes-test.
 #
 # usage, in the lab (lab.sh): [TIMING=1] kubernetes.sh [STEP...]
-# "install" is run first if the chart is not installed.  Every step ends by checking that no acknowledged row is missing
+# "install" is run first if a step needs it.  Every step ends by checking that no acknowledged row is missing
 # and that all members belong to the original cluster.  Pauses are printed; TIMING=1 also fails if one misses its target.
 set -eu
 . /sources/test/deploy/lab_common.sh
 . /sources/test/deploy/services.sh
 chart=control/helm/pg-quorum
 state=$LAB/state
-all_steps='lint from_1_4 from_1_9 all_options install delete_leader delete_all rolling_update stuck_rollout pod_down lose_claim scale
-	witness pooler keep_secret existing_secret access certificate extension backup restore volumes wal_volume major_upgrade lose_all_claims'
+own_release_steps='lint from_previous revoked_role cancel drain stop_pooler all_options'
+all_steps="$own_release_steps install delete_leader delete_all rolling_update stuck_rollout pod_down lose_claim scale
+	witness pooler keep_secret existing_secret access certificate extension backup restore volumes wal_volume major_upgrade lose_all_claims"
 
 # The Helm release under test, and the name of its client pod.
 release=pg writer=writer
@@ -173,9 +174,10 @@ survive_faults()
 }
 
 # without_errors COMMAND...: checks that neither the client nor four lasting sessions of pgbench get an error from the poolers
-# while the command runs.
+# while the command runs.  On a busy machine, a login can wait for longer than the client's usual timeout.
 without_errors()
 {
+	in_pod $writer sed -i 's/$/\&connect_timeout=20/' /tmp/url
 	errors=$(kubectl logs $writer | grep -cvE '^[0-9]+ [0-9]+$' || :)
 	printf '%s\n' 'BEGIN;' 'UPDATE written SET id = id WHERE id = (SELECT min(id) FROM written);' 'COMMIT;' |
 		kubectl exec -i $writer -- sh -c 'cat >/tmp/script'
@@ -186,6 +188,7 @@ without_errors()
 	# shellcheck disable=SC2016
 	in_pod $writer sh -c 'kill $(cat /tmp/pid) && ! grep -v "^pgbench (" /tmp/pgbench'
 	expect 'errors of the client' "$(kubectl logs $writer | grep -vE '^[0-9]+ [0-9]+$' | tail -n +$((errors + 1)))" ''
+	in_pod $writer sed -i 's/&connect_timeout=20$//' /tmp/url
 }
 
 roll_out() { upgrade "$@"; await_rollout; }
@@ -202,6 +205,8 @@ step_lint()
 	helm lint --strict $chart --set existingSecret=own,podAntiAffinity=required,metrics.podMonitor.enabled=true,persistence.storageClass=fast
 	helm lint --strict $chart --set $all_options,tls.existingSecret=own
 	expect 'Secrets rendered with existingSecret' "$(helm template pg $chart --set existingSecret=own | grep -c '^kind: Secret')" 0
+	expect 'affinity with a load balancer' "$(helm template pg $chart --set service.read.type=LoadBalancer | grep -c 'sessionAffinity:')" 1
+	helm template pg $chart --set metrics.podMonitor.enabled=true | grep 'targetLabel: job, replacement: "pg_quorum/default/pg"'
 	expect 'verification in a new cluster' "$(helm template pg $chart --set tls.existingSecret=own | grep -c verify-full)" 1
 	expect 'verification if it is declined' "$(helm template pg $chart --set tls.existingSecret=own,tls.verify=false | grep -c verify-full)" 0
 	for value in replicas=1 pooler.settings.auth_file=x persistence.wal.sizes=1Gi replica=5 settings.port=5433 bootstrap.user=postgres bootstrap.window=soon fullnameOverride=1st tls.verify=true \
@@ -216,28 +221,36 @@ start_cluster() { kubectl get --raw /readyz 2>/dev/null || /sources/test/deploy/
 # The check connects by name, and DNS can return the old address of a recreated pod for 30 seconds.
 passes_check() { wait_until 60 'the check passes' in_pod "$1" pg_quorum check; }
 
-# upgrade_from RELEASE [IMAGE_TAG]: tests an upgrade from an older chart.
-upgrade_from()
+# kubectl picks the pod that has been ready for the longest time, which after a rollout is the witness.
+forwards_port()
+(
+	kubectl port-forward "service/$release" 15432:5432 &
+	forwarder=$!
+	trap 'kill $forwarder' EXIT
+	wait_until 60 'the forwarded port leads to PostgreSQL' pg_isready -h 127.0.0.1 -p 15432
+)
+
+# Tests an upgrade from the chart and the image of the previous release.
+step_from_previous()
 {
 	release=old writer=old-writer
 	start_cluster
-	helm install old "$LAB/release-$1/$chart" --set "$schema" --set "${2:+image.tag=$2,}settings.work_mem=7MB"
+	helm install old "$LAB/previous/$chart" --set "$schema" --set $all_options,settings.work_mem=7MB
 	start_writer
 	verify 3
 	before=$(kubectl get secret old -o 'jsonpath={.metadata.uid}{.data}')
-	upgrade --dry-run=server >/dev/null
-	upgrade --dry-run=server --set $all_options >/dev/null
-	survive "upgrade from $1" follow reset-then-reuse
+	expect 'uses of a label that the running pods lack' "$(upgrade --dry-run=server | grep -c '^ *pg-quorum/kind:')" 1
+	survive 'upgrade of the database pods' follow reset-then-reuse
+	upgrade
+	forwards_port
+	survive 'upgrade of the witness and the poolers' kubectl delete pod old-witness-0 old-pooler-0 old-pooler-1
+	logs_in sslmode=require
 	expect 'the Secret' "$(kubectl get secret old -o 'jsonpath={.metadata.uid}{.data}')" "$before"
 	expect 'work_mem' "$(sql old-0 'SHOW work_mem')" 7MB
 	passes_check old-0
 	kubectl delete pod $writer
 	remove_release
 }
-
-# Release 2.0 rejects members of 1.4, so that chart gets the current image.
-step_from_1_4() { upgrade_from 1.4 "${IMAGE##*:}"; }
-step_from_1_9() { upgrade_from 1.9; }
 
 has_wal_volumes()
 {
@@ -246,18 +259,127 @@ has_wal_volumes()
 	done
 }
 
-# Tests a new release with a witness, poolers, WAL volumes and the user's certificate.
-step_all_options()
+# Selects a release with a witness, poolers, WAL volumes and the user's certificate, and installs it if necessary.  Its image
+# has the pgbouncer and HAProxy of Debian 13; the step "pooler" has those of Debian 12.  The step "all_options" removes it.
+use_all_options()
 {
 	release=all writer=all-writer
+	! helm status all >/dev/null 2>&1 || return 0
 	start_cluster
 	issue_certificate tls 'DNS:*.all-members,DNS:all-pooler.default.svc'
 	kubectl create secret generic all-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
-	helm install all $chart --set "$schema" --set $all_options,tls.existingSecret=all-tls,podAntiAffinity=required
+	helm install all $chart --set "$schema" --set $all_options,tls.existingSecret=all-tls,podAntiAffinity=required,image.tag=2.1-pg17
 	start_writer pooled
 	verify 3
+}
+
+# password_is VERDICT ROLE PASSWORD: succeeds if the first pooler has "accepted" or "rejected" the password.
+password_is() { [ "$(kubectl exec -i "$release-pooler-0" -- perl - "$2" "$3" </sources/test/deploy/scram_login.pl)" = "$1" ]; }
+
+# rejects_role ROLE PASSWORD: waits until the role's password is rejected, and checks that the empty one is too.
+rejects_role()
+{
+	wait_until 60 "the password of $1 is rejected" password_is rejected "$@"
+	password_is rejected "$1" '' || fail "the pooler accepts an empty password for $1"
+}
+
+has_failed_twice() { [ "$(has_logged "$release-pooler-0" 'permission denied for view' | wc -l)" -ge 2 ]; }
+
+step_revoked_role()
+{
+	use_all_options
+	# The verifier of "a" is too long for pgbouncer, and would precede the others in its file.
+	sql "$(leader)" "CREATE ROLE a LOGIN PASSWORD 'first'; CREATE ROLE shop LOGIN PASSWORD 'first';
+		UPDATE pg_authid SET rolpassword = replace(rolpassword, '4096:', '4096:' || repeat('salt', 999)) WHERE rolname = 'a'"
+	wait_until 60 'a new role logs in' password_is accepted shop first
+	sql "$(leader)" 'ALTER ROLE shop NOLOGIN'
+	rejects_role shop first
+	rejects_role pgbouncer wrong
+
+	# The pooler trusts the passwords for one minute after it has last read them.
+	in_pod "$(leader)" psql -X -c 'REVOKE SELECT ON quorum_pooler.auth_file FROM quorum_pooler'
+	wait_until 40 'the pooler cannot read the passwords' has_failed_twice
+	password_is accepted app "$(secret app-password)" || fail 'the pooler has forgotten the passwords at once'
+	in_pod all-pooler-0 touch --date='1 minute ago' /tmp/fetched
+	rejects_role app "$(secret app-password)"
+	in_pod "$(leader)" psql -X -c 'GRANT SELECT ON quorum_pooler.auth_file TO quorum_pooler'
+	wait_until 60 'the password is accepted again' password_is accepted app "$(secret app-password)"
+	verify 3
+}
+
+# cancels_statements URL_NAME: interrupts psql in twelve statements, because a Service may choose the right pod by chance.
+cancels_statements()
+{
+	# shellcheck disable=SC2016
+	in_pod $writer bash -ec 'for _ in {1..12}; do
+		: >/tmp/canceled
+		psql -X "$0" -c "DO \$\$BEGIN RAISE NOTICE $1; PERFORM pg_sleep(30); END\$\$" >/tmp/canceled 2>&1 &
+		until [ -s /tmp/canceled ]; do sleep 0.1; done
+		kill -INT $!
+		wait
+		grep "canceling statement due to user request" /tmp/canceled
+	done' "$(printed_url "$1")" "'running'" || fail "a statement has continued behind the Service for $1"
+}
+
+step_cancel()
+{
+	use_all_options
+	for url in writes reads pooled; do cancels_statements $url; done
+}
+
+has_budget() { [ "$(kubectl get pdb "$release" -o 'jsonpath={.status.expectedPods} {.status.disruptionsAllowed}')" = "$1" ]; }
+
+# drain POD SECONDS: drains the pod's node of that pod, and lets it return.
+drain()
+{
+	node=$(kubectl get pod "$1" -o 'jsonpath={.spec.nodeName}') result=0
+	kubectl drain "$node" --delete-emptydir-data --pod-selector="statefulset.kubernetes.io/pod-name=$1" --timeout="$2s" || result=$?
+	kubectl uncordon "$node"
+	return $result
+}
+
+# Scaling the witness to 0 prolongs the moment between the deletion and the recreation of its pod.
+step_drain()
+{
+	use_all_options
+	kubectl scale statefulset all-witness --replicas=0
+	wait_until 120 'the disruption budget is used up without the witness' has_budget '2 0'
+	! drain all-0 5 2>"$state/refusal" || fail 'a drain has removed the majority'
+	grep 'disruption budget' "$state/refusal"
+	kubectl scale statefulset all-witness --replicas=1
+	verify 3
+	survive "drain of the leader's node" drain "$(leader)" 120
+}
+
+pooler_id() { kubectl get pod "$release-pooler-0" -o 'jsonpath={.metadata.uid}'; }
+has_new_pooler() { [ "$(pooler_id)" != "$1" ]; }
+
+# Deletes the first pooler during a transaction, which continues after pgbouncer has begun to shut down.
+stop_pooler_in_transaction()
+{
+	id=$(pooler_id)
+	in_pod $writer psql -X "$(printed_url pooled)&host=$release-pooler-0&port=6432" --set=ON_ERROR_STOP=1 -c BEGIN \
+		-c '\! touch /tmp/waiting; while [ -e /tmp/waiting ]; do sleep 0.1; done' -c 'SELECT pg_sleep(3)' -c COMMIT &
+	client=$!
+	wait_until 60 'the transaction has begun' in_pod $writer test -e /tmp/waiting
+	kubectl delete pod "$release-pooler-0" --wait=false
+	wait_until 60 'pgbouncer shuts down' has_logged "$release-pooler-0" 'got SIGINT'
+	in_pod $writer rm /tmp/waiting
+	wait $client || fail 'the pooler has ended a running transaction'
+	wait_until 120 'the pooler stops after the transaction' has_new_pooler "$id"
+}
+
+step_stop_pooler()
+{
+	use_all_options
+	survive 'deletion of a pooler' stop_pooler_in_transaction
+}
+
+step_all_options()
+{
+	use_all_options
 	has_wal_volumes
-	in_pod all-0 pg_quorum check
+	passes_check all-0
 	kubectl exec -i $writer -- sh -c 'cat >/tmp/ca.crt' <ca.crt
 	in_pod $writer psql -X "$(printed_url pooled)&sslmode=verify-full&sslrootcert=/tmp/ca.crt" -c 'SELECT 1'
 
@@ -265,10 +387,11 @@ step_all_options()
 	kubectl create secret generic all-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt --dry-run=client -o yaml |
 		kubectl apply -f -
 	survive 'rollout behind the poolers' without_errors roll_out --set settings.work_mem=5MB
+	forwards_port
 	for address in $(poolers -o 'jsonpath={.items[*].status.podIP}'); do
 		wait_until 180 "the pooler at $address presents the renewed certificate" presents_certificate "$address" tls.crt 6432
 	done
-	kubectl delete pod $writer
+	kubectl delete pod/$writer secret/all-tls
 	remove_release
 }
 
@@ -293,10 +416,11 @@ step_install()
 	in_pod pg-0 pg_quorum check
 	in_pod pg-0 test ! -e /var/run/secrets/kubernetes.io
 
-	# A Service chooses a member at random, so one connection proves little.
-	for _ in 1 2 3 4 5 6 7 8 9 10; do
-		expect 'the URL for reads leads to a standby' "$(in_pod writer psql -XAt "$(printed_url reads)" -c 'SELECT pg_is_in_recovery()')" t
+	# A Service always chooses the same member for this client, so also try each member.
+	for host in pg-read pg-0.pg-members pg-1.pg-members pg-2.pg-members; do
+		expect "the URL for reads at $host" "$(in_pod writer psql -XAt "$(printed_url reads)&host=$host" -c 'SELECT pg_is_in_recovery()')" t
 	done
+	cancels_statements writes
 	in_pod writer bash -c 'exec 3<>/dev/tcp/pg-0.pg-members/8008; printf "GET /metrics HTTP/1.0\r\n\r\n" >&3; grep ^pg_quorum_node_info <&3'
 }
 
@@ -445,8 +569,6 @@ step_scale()
 	report_pause
 }
 
-has_budget() { [ "$(kubectl get pdb pg -o 'jsonpath={.status.expectedPods} {.status.disruptionsAllowed}')" = "$1" ]; }
-
 # Changes the release to two database pods and a witness, and back.
 step_witness()
 {
@@ -455,7 +577,8 @@ step_witness()
 	# shellcheck disable=SC2016
 	in_pod pg-0 sh -c 'cat /etc/pg_quorum/cluster-secret; echo; grep -oE "[0-9a-f]{32,}" "$PGDATA/pgsql_tmp.quorum/secret"' >"$state/secrets"
 	kubectl exec -i pg-witness-0 -- sh -c 'test ! -e /etc/pg_quorum && { grep -rFf - /var/lib/postgresql /tmp; [ $? = 1 ]; }' <"$state/secrets"
-	for _ in 1 2 3 4 5 6 7 8 9 10; do in_pod writer psql -X "$(printed_url writes)" -c ''; done
+	expect 'the pods behind the Service' "$(kubectl get endpointslices -l kubernetes.io/service-name=pg -o json |
+		jq -r '[.items[] | select(.ports[0]) | .endpoints[].targetRef.name] | sort | join(" ")')" 'pg-0 pg-1'
 	wait_until 60 'the disruption budget counts the witness' has_budget '3 1'
 
 	survive_faults pg-witness-0
@@ -470,7 +593,7 @@ step_witness()
 	survive 'change to three pods' scale 3 pg-witness-0
 }
 
-logs_in() { in_pod writer psql -X "$(printed_url pooled)&$1" -c 'SELECT 1'; }
+logs_in() { in_pod $writer psql -X "$(printed_url pooled)&$1" -c 'SELECT 1'; }
 is_rejected() { logs_in "$1" 2>&1 | grep -E "${2:-authentication failed}"; }
 has_pool_size() { in_pod pg-pooler-0 psql -XAt -h /tmp -p 6432 pgbouncer pgbouncer -c 'SHOW CONFIG' | grep "^default_pool_size|$1|"; }
 
@@ -492,6 +615,9 @@ step_pooler()
 	sql "$(leader)" "ALTER ROLE shop PASSWORD 'second'"
 	wait_until 30 'the old password is rejected' is_rejected 'user=shop&password=first&dbname=shop'
 	wait_until 30 'the new password is accepted' logs_in 'user=shop&password=second&dbname=shop'
+	in_pod "$(leader)" psql -X -c 'DROP ROLE shop'
+	rejects_role shop second
+	cancels_statements pooled
 
 	survive 'switchover behind the poolers' without_errors in_pod pg-0 pg_quorum switchover
 	# With pg-2 as the leader, the rollout needs at least two switchovers.
@@ -500,6 +626,7 @@ step_pooler()
 		roll_out --set image.tag=2.1-pg15-2,pooler.settings.default_pool_size=15
 	wait_until 120 'pgbouncer has reloaded its settings' has_pool_size 15
 	survive_faults pg-pooler-0 pg-pooler-1
+	survive 'deletion of a pooler' stop_pooler_in_transaction
 
 	redirect_writer writes
 	roll_out --set "pooler.enabled=false,image.tag=${IMAGE##*:}"
@@ -756,8 +883,8 @@ step_lose_all_claims()
 
 # shellcheck disable=SC2086
 [ $# -gt 0 ] || set -- $all_steps
-case " $* " in
-	' lint ' | ' from_1_4 ' | ' from_1_9 ' | ' all_options ' | *' install '*) ;;
-	*) [ -e "$state/pg.identifier" ] || set -- install "$@" ;;
-esac
+for step; do
+	if [ "$step" = install ] || [ -e "$state/pg.identifier" ]; then break; fi
+	echo "$own_release_steps" | grep -qw "$step" || { set -- install "$@"; break; }
+done
 run_steps "$@"

@@ -7,7 +7,7 @@
 #   test SCRIPT [STEP...]   install, image, start, run the script of this directory, stop; KEEP=1 leaves the lab running
 #   install                 installs what is missing below $LAB, from the machine's Debian mirror and conda-forge
 #   image                   builds control/container/Dockerfile, with a cache of its layers and of the compiler
-#   variants                builds the images of docs/kubernetes.md and of release 1.9, and extracts the older charts
+#   variants                builds the images of docs/kubernetes.md and of the previous release, and extracts its chart
 #   start, stop             stop ends every process of the lab, and removes its control groups and volumes
 #   run COMMAND...          runs a command in the started lab, such as kubectl or podman
 #
@@ -18,10 +18,11 @@ set -eu
 sources=$(cd "$(dirname "$0")/../.." && pwd)
 . "$sources/test/deploy/lab_common.sh"
 root=$LAB/tools
-release_1_4=950ded31 release_1_9=080c9ee5
+previous_release=d827491f # 2.0
 
 packages='buildah catatonit ccache conntrack containerd containernetworking-plugins aardvark-dns iproute2 iptables jq netavark
 	openssl podman postgresql-client procps runc'
+# 1.34 is the latest Kubernetes server that we could get from conda-forge.  From 1.35, kubelet needs "failCgroupV1: false" here.
 conda_packages='coredns docker-compose etcd kubernetes-client=1.34 kubernetes-helm kubernetes-node=1.34 kubernetes-server=1.34
 	minio-server'
 
@@ -145,9 +146,9 @@ build_image()
 build_variants()
 {
 	install_base trixie
-	git -C "$sources" archive --prefix=release-1.4/ $release_1_4 control/helm | tar -x -C "$LAB"
-	git -C "$sources" archive --prefix=release-1.9/ $release_1_9 | tar -x -C "$LAB"
-	online /sources/test/deploy/lab.sh _build bookworm 'pg15" .' /lab/release-1.9
+	rm -rf "$LAB/previous"
+	git -C "$sources" archive --prefix=previous/ $previous_release | tar -x -C "$LAB"
+	online /sources/test/deploy/lab.sh _build bookworm 'pg15" .' /lab/previous
 	online /sources/test/deploy/lab.sh _build bookworm '2.1-pg15-2"'
 	online /sources/test/deploy/lab.sh _build trixie 'PG_MAJOR='
 }

@@ -121,7 +121,7 @@ podSecurityContext:
   runAsGroup: 999
   fsGroup: 999
 
-# A leader hands over before it stops, and a standby writes a checkpoint.
+# Before it stops, a leader hands over, a standby writes a checkpoint, and a pooler waits for running transactions.
 terminationGracePeriodSeconds: 300
 
 extraEnv: []

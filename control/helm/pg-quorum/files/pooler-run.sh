@@ -12,14 +12,23 @@ fetch_passwords()
 		--command='SELECT line FROM quorum_pooler.auth_file ORDER BY 1'
 }
 
+# pgbouncer before 1.26.2 accepts an empty password for a name that was removed from the file, and for its own name.  The
+# file therefore begins with every name that it has ever had, with a verifier that no password matches.  Later lines override these.
+locked="SCRAM-SHA-256\$4096:$(openssl rand -base64 16)\$$(openssl rand -base64 32):$(openssl rand -base64 32)"
+lock_names() { sed -n "s|\"[^\" ]*\"\$|\"$locked\"|p" "$@" | LC_ALL=C sort -u; }
+echo '"pgbouncer" ""' | lock_names - users | cat - own-user >users.new && mv users.new users || exit
+
 while sleep 2; do
-	if users=$(fetch_passwords); then
+	if answer=$(fetch_passwords); then
+		users=$answer
 		touch fetched
 	elif [ -z "$(find fetched -newermt '1 minute ago' 2>/dev/null)" ]; then
 		users= # a password may have been revoked
 	fi
-	cat own-user - <<<"$users" >users.new
+	{ lock_names users - <<<"$users" && cat own-user - <<<"$users"; } >users.new || continue
 	current=$(cat users.new /etc/pgbouncer/settings.ini /etc/pg_quorum-tls/* 2>/dev/null | sha256sum)
 	[ "$current" = "${loaded:-}" ] || { mv users.new users && kill -HUP $$ && loaded=$current; }
 done &
-exec pgbouncer pgbouncer.ini
+
+# HAProxy waits for this lock before it stops.
+exec flock --no-fork /tmp pgbouncer pgbouncer.ini

@@ -9,6 +9,7 @@ PGPASSWORD=$(</etc/pg_quorum/superuser-password)
 export PGPASSWORD PGHOST=$PG_QUORUM_MEMBERS PGUSER=postgres PGDATABASE=postgres PGCHANNELBINDING=require PGCONNECT_TIMEOUT=5
 
 # The role reads the password verifiers of ordinary roles from a view.  auth_query would need a function in every database.
+# A role can store any verifier for itself, and pgbouncer ignores the rest of its file after one that is too long.
 create_role()
 {
 	psql --no-psqlrc --quiet --set=ON_ERROR_STOP=1 --dbname=target_session_attrs=read-write <<SQL
@@ -20,7 +21,7 @@ SELECT 'CREATE ROLE quorum_pooler LOGIN' WHERE to_regrole('quorum_pooler') IS NU
 CREATE SCHEMA IF NOT EXISTS quorum_pooler;
 CREATE OR REPLACE VIEW quorum_pooler.auth_file WITH (security_barrier) AS
 	SELECT format('"%s" "%s"', replace(rolname, '"', '""'), rolpassword) AS line FROM pg_authid
-	WHERE session_user = 'quorum_pooler' AND rolname <> session_user AND rolname !~ '[[:cntrl:]]' AND rolpassword IS NOT NULL
+	WHERE session_user = 'quorum_pooler' AND rolname <> session_user AND rolname !~ '[[:cntrl:]]' AND rolpassword ~ '^[!-~]{1,255}$'
 		AND rolcanlogin AND NOT rolsuper AND NOT rolreplication AND coalesce(rolvaliduntil, 'infinity') > now();
 GRANT USAGE ON SCHEMA quorum_pooler TO quorum_pooler;
 GRANT SELECT ON quorum_pooler.auth_file TO quorum_pooler;
@@ -51,7 +52,7 @@ resolvers dns
     hold other 1d
     hold refused 1d
     hold timeout 1d
-$(grep -v '^ *server ' <<<"$balancer")
+$(sed -n '/^ *server /d; /^listen /,$p' <<<"$balancer")
 END
 for pod in "$1"-{0..6}; do
 	echo "    server $pod $pod.${domain#*.}:5432 check port 8008 resolvers dns resolve-prefer ipv4 init-addr none"

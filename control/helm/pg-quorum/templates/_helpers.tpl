@@ -51,7 +51,7 @@ securityContext:
 {{- end }}
 {{- end }}
 
-{{/* The labels and annotations of a database pod or the witness.  Arguments: the context, and the selector. */}}
+{{/* The labels and annotations of a database pod or the witness.  Arguments: the context, and the labels that select the pod. */}}
 {{- define "pg-quorum.memberMetadata" -}}
 {{- $values := (first .).Values }}
 {{- $annotations := deepCopy $values.podAnnotations }}

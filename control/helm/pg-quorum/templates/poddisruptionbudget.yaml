@@ -6,7 +6,8 @@ metadata:
   labels:
     {{- include "pg-quorum.labels" . | nindent 4 }}
 spec:
-  maxUnavailable: 1
+  # All voters except one.  maxUnavailable would not count the witness while its pod does not exist.
+  minAvailable: {{ sub (max .Values.replicas 3) 1 }}
   selector:
     matchLabels:
       {{- include "pg-quorum.selectorLabels" . | nindent 6 }}

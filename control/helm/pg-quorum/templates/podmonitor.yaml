@@ -16,5 +16,8 @@ spec:
   podMetricsEndpoints:
     - port: http
       path: /metrics
+      # The rules in alerts.yml expect this prefix, and one job for each cluster.
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: "pg_quorum/{{ .Release.Namespace }}/{{ include "pg-quorum.name" . }}"}
       interval: {{ .Values.metrics.podMonitor.interval }}
 {{- end }}

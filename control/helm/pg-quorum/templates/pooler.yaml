@@ -56,7 +56,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ default "ClusterIP" $service.type }}
+  {{- include "pg-quorum.serviceType" (default "ClusterIP" $service.type) | nindent 2 }}
   selector:
     {{- toYaml $selector | nindent 4 }}
   ports:
@@ -99,6 +99,7 @@ spec:
         {{- toYaml (merge (dict "kubectl.kubernetes.io/default-container" "pgbouncer") $.Values.podAnnotations) | nindent 8 }}
     spec:
       {{- include "pg-quorum.podSpec" $ | nindent 6 }}
+      terminationGracePeriodSeconds: {{ $.Values.terminationGracePeriodSeconds }}
       {{- include "pg-quorum.placement" (list $ $selector) | nindent 6 }}
       # Only this container has the Secret.
       initContainers:
@@ -149,7 +150,7 @@ spec:
           # HAProxy must outlive pgbouncer.
           lifecycle:
             preStop:
-              exec: {command: [bash, -c, "while [ -S /tmp/.s.PGSQL.6432 ]; do sleep 0.2; done"]}
+              exec: {command: [flock, /tmp, "true"]}
           resources:
             {{- toYaml (default (dict) $pooler.resources) | nindent 12 }}
           volumeMounts:

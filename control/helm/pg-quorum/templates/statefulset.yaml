@@ -28,7 +28,7 @@ spec:
       {{- toYaml $selector | nindent 6 }}
   template:
     metadata:
-      {{- include "pg-quorum.memberMetadata" (list . $selector) | nindent 6 }}
+      {{- include "pg-quorum.memberMetadata" (list . (merge (dict "pg-quorum/kind" "database") $selector)) | nindent 6 }}
     spec:
       {{- include "pg-quorum.podSpec" . | nindent 6 }}
       # As process 1, the postmaster would inherit the orphans of "kubectl exec", and restart if one of them is killed.
