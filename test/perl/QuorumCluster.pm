@@ -457,6 +457,24 @@ sub wait_for_followers
 	}, undef, 80);
 }
 
+# Return the PIDs of the node's walsenders that serve spare logins.
+sub spare_logins
+{
+	my ($self, $node) = @_;
+	my $sql = 'SELECT pid FROM pg_stat_get_wal_senders() EXCEPT SELECT pid FROM pg_stat_activity ORDER BY 1';
+	return split /\n/, $self->on($node, $sql);
+}
+
+# Likewise, once there are $count of them.
+sub await_spare_logins
+{
+	my ($self, $node, $count) = @_;
+	my @pids;
+
+	$self->wait_until("$count spare logins", sub { (@pids = $self->spare_logins($node)) == $count });
+	return @pids;
+}
+
 # Wait until "pg_quorum status" finds no problem.  Members learn of each other by heartbeats.
 sub wait_for_health
 {

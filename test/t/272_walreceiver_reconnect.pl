@@ -13,6 +13,7 @@ for my $node ($cluster->nodes)
 	$node->reload;
 }
 $cluster->wait_for_followers;
+$cluster->await_spare_logins($_, 1) for $cluster->followers;
 
 my %before = map { $_ => ($cluster->process($_, qr/: walreceiver /))[0] } $cluster->followers;
 my %size = map { $_ => $cluster->log_size($_) } $cluster->nodes;
@@ -40,12 +41,9 @@ my $log = $cluster->log_since($leader, $size{$leader});
 # Each login and each command costs round trips (P12).
 my $name = 'quorum_' . $cluster->ask($follower, 'SELECT node_id FROM quorum.status');
 my @walsenders = $log =~ /\[(\d+)\].*replication connection authorized: .*name=$name\b/g;
-is(scalar @walsenders, 1, 'the follower logs in to the new leader once');
-my $commands = join ' ', $log =~ /\[$walsenders[0]\].*received replication command: (\w+(?: \d+)?)/g;
-like(
-	$commands,
-	qr/^(?:IDENTIFY_SYSTEM )+(TIMELINE_HISTORY \d+) (?!.*(?:IDENTIFY_SYSTEM|\1))/,
-	'... and repeats no command once it has the history');
+cmp_ok(scalar @walsenders, '<=', 1, 'beside its spare login, the follower logs in at most once');
+my $commands = join ' ', $log =~ /\] $name \w+: +received replication command: (\w+)/g;
+is($commands, 'START_REPLICATION', '... and sends no command but the one that starts its stream');
 
 sub logged_at
 {

@@ -1,5 +1,5 @@
-# Test that a standby logs in to the expected next leader before that member is elected (P12).  It must send no
-# command before the election, and abandon a login to the wrong member.  Manual failover delays the election.
+# Test that a standby logs in to the next leader before that member is elected (P12).  It must send no command before
+# the election, and must not wait for a login to the wrong member.  Manual failover delays the election.
 
 use QuorumTest;
 use List::Util qw(first);
@@ -31,11 +31,19 @@ sub await_login
 }
 
 $cluster->wait_for_replay($_) for $standby, @others;
+my %spares = map { $_ => join ' ', $cluster->await_spare_logins($_, 2) } $standby, @others;
+is( $cluster->on(
+		$standby, q{SELECT count(*) FROM pg_stat_replication UNION ALL
+		SELECT count(*) FROM quorum.replication WHERE direction = 'to'}),
+	"0\n0",
+	'spare logins do not appear as standbys');
+$cluster->wait_for_health;
+
 mark_logs();
 $cluster->kill_all($cluster->leader);
 my $expected = await_login();
-ok($cluster->seen_within(30, sub { $cluster->on($expected, 'SELECT count(*) FROM pg_stat_replication') eq '0' }),
-	'an unused connection is closed');
+is_eventually(sub { join ' ', $cluster->spare_logins($expected) },
+	$spares{$expected}, 'an unused fresh login is closed');
 unlike(
 	new_log($expected),
 	qr/replication command: (?:TIMELINE_HISTORY|START_REPLICATION)/,
@@ -51,12 +59,12 @@ my $operator = $cluster->session($winner);
 $expected->append_conf('postgresql.conf', 'pre_auth_delay = 60');
 $cluster->reload($expected);
 $cluster->wait_for_log($expected, qr/"pre_auth_delay" changed/, $offset{$expected});
+my %known = map { $_ => 1 } $cluster->processes($expected);
 restart_walreceiver();
 $cluster->wait_until(
 	'the login hangs',
 	sub {
-		$cluster->on($standby,
-			q{SELECT count(*) FROM pg_stat_activity WHERE wait_event ILIKE 'LibPQWalReceiverConnect'});
+		grep { !$known{$_} } $cluster->processes($expected);
 	});
 mark_logs();
 $operator->send('SELECT quorum.failover()');
@@ -64,6 +72,15 @@ $cluster->wait_for_log($standby, qr/quorum: following $winner->{quorum_name} /, 
 unlike(
 	new_log($standby),
 	qr/quorum: leader is .*did not respond to the replication request in time/s,
-	'a login to the wrong member ends before its timeout');
+	'a login to the wrong member delays nothing');
+
+my $prepared = first { $_ != $winner } @others;
+my $prepared_name =
+  'quorum_' . $cluster->on($winner, "SELECT node_id FROM quorum.members WHERE name = '$prepared->{quorum_name}'");
+$cluster->wait_for_log($winner, qr/$prepared_name LOG: .* command: START_REPLICATION/, $offset{$winner});
+unlike(
+	new_log($winner),
+	qr/$prepared_name LOG: .* command: (?:IDENTIFY_SYSTEM|TIMELINE_HISTORY)/,
+	'a standby with a spare login starts its stream with the first command');
 
 done_testing();

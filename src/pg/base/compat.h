@@ -191,6 +191,20 @@
 #define pgq_superuser_reserved_connections()	ReservedBackends
 #endif
 
+/* Is each of max_wal_senders in use?  Reads without the lock.  PostgreSQL 16 changed the list. */
+#if PG_VERSION_NUM >= 160000
+#define pgq_walsenders_exhausted()	dlist_is_empty(&ProcGlobal->walsenderFreeProcs)
+#else
+#define pgq_walsenders_exhausted()	(ProcGlobal->walsenderFreeProcs == NULL)
+#endif
+
+/* Since PostgreSQL 18, walrcv_disconnect() releases a descriptor that the login has counted. */
+#if PG_VERSION_NUM >= 180000
+#define pgq_walrcv_count_connection()	ReserveExternalFD()
+#else
+#define pgq_walrcv_count_connection()	((void) 0)
+#endif
+
 /* The shared transaction ID counters and limits.  PostgreSQL 17 renamed the variable. */
 #if PG_VERSION_NUM >= 170000
 #define pgq_transam_variables	TransamVariables

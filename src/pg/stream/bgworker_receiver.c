@@ -249,7 +249,7 @@ pgq_receiver_connect(PgqReceiver *receiver, const QuorumMember *upstream)
 	char		appname[NAMEDATALEN];
 	char	   *reason = NULL;
 	char	  **err = &reason;
-	char	   *text = pgq_conninfo_for_streaming_as_member(upstream, err);
+	char	   *text = pgq_conninfo_for_streaming_as_member(upstream, false, err);
 
 	if (text != NULL)
 	{

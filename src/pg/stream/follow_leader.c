@@ -92,7 +92,6 @@ pgq_follow_stop_stale_stream_or_wake_walrcv(bool upstream_moved)
 	PgqStreamReport *report = &pgq_shared->stream;
 	uint64		fence = pg_atomic_read_u64(&pgq_shared->fence_term);
 	QuorumNodeId upstream;
-	QuorumNodeId wanted;
 	QuorumTerm	term;
 	Latch	   *latch;
 	pid_t		receiver_pid = 0;
@@ -100,8 +99,6 @@ pgq_follow_stop_stale_stream_or_wake_walrcv(bool upstream_moved)
 
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
 	upstream = pgq_shared->upstream;
-	wanted = pgq_shared->view.expected_leader != QUORUM_NO_NODE ?
-		pgq_shared->view.expected_leader : upstream;
 	term = pgq_shared->view.term;
 	LWLockRelease(pgq_shared->lock);
 
@@ -119,13 +116,6 @@ pgq_follow_stop_stale_stream_or_wake_walrcv(bool upstream_moved)
 		report->must_disconnect = true;
 		receiver_pid = report->pid;
 		busy = report->in_libpq;
-	}
-	else if (report->term == 0 && report->in_libpq && wanted != QUORUM_NO_NODE &&
-			 (wanted != report->source || upstream_moved))
-	{
-		/* An early login to the wrong member could hang until its timeout (rule P12). */
-		receiver_pid = report->pid;
-		busy = true;
 	}
 	SpinLockRelease(&pgq_shared->stream_mutex);
 
@@ -251,7 +241,7 @@ pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term)
 /*
  * Wait briefly for the quorum worker to notice that the leader of this term has failed.  Called by
  * a walreceiver that has lost its stream.  A connection attempt to a crashed leader would delay the
- * early login by a round trip.
+ * login to its successor by a round trip.
  */
 void
 pgq_follow_await_leader_loss(QuorumTerm term)
@@ -271,39 +261,6 @@ pgq_follow_await_leader_loss(QuorumTerm term)
 			return;
 		pgq_stream_sleep(LEADER_LOSS_WAIT_MS);
 	}
-}
-
-/*
- * If a member other than "tried" is expected to become the leader, copy it into *expected, record
- * in the stream report that the walreceiver is logging in to it, and return true.  The caller must
- * reset the report afterwards.  Only voters log in early, because commits wait for no other member.
- */
-bool
-pgq_follow_begin_early_login(QuorumNodeId tried, QuorumMember *expected)
-{
-	const QuorumView *view = &pgq_shared->view;
-	PgqStreamReport *report = &pgq_shared->stream;
-	const QuorumMemberView *self;
-	const QuorumMemberView *other;
-	bool		begins;
-
-	/* Hold the lock throughout, so that the quorum worker sees the report if the guess changes. */
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	self = quorum_view_find(view, view->node_id);
-	other = quorum_view_find(view, view->expected_leader);
-	begins = self != NULL && self->member.kind == QUORUM_VOTER &&
-		other != NULL && other->member.id != tried && other->member.pg_port != 0;
-	if (begins)
-	{
-		*expected = other->member;
-		SpinLockAcquire(&pgq_shared->stream_mutex);
-		report->source = expected->id;
-		report->term = 0;
-		report->in_libpq = true;
-		SpinLockRelease(&pgq_shared->stream_mutex);
-	}
-	LWLockRelease(pgq_shared->lock);
-	return begins;
 }
 
 /*

@@ -21,8 +21,6 @@ extern bool pgq_follow_choose_upstream(QuorumMember *upstream, QuorumTerm *term)
 
 extern void pgq_follow_await_leader_loss(QuorumTerm term);
 
-extern bool pgq_follow_begin_early_login(QuorumNodeId tried, QuorumMember *expected);
-
 extern bool pgq_follow_id_is_leader_or_no_leader(QuorumNodeId id);
 
 extern bool pgq_follow_find_leader(const QuorumView *view, QuorumMember *leader);
@@ -45,7 +43,8 @@ extern void pgq_follow_publish_rejoin_blocked_reason(QuorumTerm term, const char
 
 /* ---- member_conninfo.c -------------------------------------------------- */
 
-extern char *pgq_conninfo_for_streaming_as_member(const QuorumMember *leader, char **error);
+extern char *pgq_conninfo_for_streaming_as_member(const QuorumMember *leader, bool is_spare,
+												  char **error);
 
 extern char *pgq_conninfo_for_wal_fetch(const QuorumMember *member, const char *appname,
 										char **error);

@@ -91,14 +91,14 @@ conninfo_for_leader(const char *appname, const char *keyword, const char *value)
  * NULL and sets *error to a palloc'd reason.
  */
 char *
-pgq_conninfo_for_streaming_as_member(const QuorumMember *leader, char **error)
+pgq_conninfo_for_streaming_as_member(const QuorumMember *leader, bool is_spare, char **error)
 {
 	char		options[sizeof(PGQ_OFFER_COMPRESSED_WAL) + PGQ_PROOF_SIZE] =
 		PGQ_OFFER_COMPRESSED_WAL " ";
 	char		name[NAMEDATALEN];
 	const char *proof_error;
 
-	if (!pgq_proof_make(leader->id, options + strlen(options), &proof_error))
+	if (!pgq_proof_make(leader->id, is_spare, options + strlen(options), &proof_error))
 	{
 		*error = pstrdup(proof_error);
 		return NULL;

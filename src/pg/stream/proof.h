@@ -53,9 +53,19 @@ extern void pgq_proof_copy_secrets(PgqSecrets *secrets);
 /*
  * Create a single-use token (proof) that authenticates one walreceiver connection to "leader" as
  * coming from this member.  It is written into "option" (PGQ_PROOF_SIZE bytes) as a -c command-line
- * option.  On failure, returns false and sets *why to the reason.
+ * option.  On failure, returns false and sets *why to the reason.  "is_spare" asks for a spare
+ * walsender (spare_walsender.c).
  */
-extern bool pgq_proof_make(QuorumNodeId leader, char *option, const char **why);
+extern bool pgq_proof_make(QuorumNodeId leader, bool is_spare, char *option, const char **why);
+
+/*
+ * Make this walsender, whose proof has been verified, the one that represents its member, and
+ * terminate the previous one.  Raises FATAL if the member has restarted since the login.
+ */
+extern void pgq_proof_represent_member(void);
+
+/* Return true if some walsender represents the member whose proof this one has verified. */
+extern bool pgq_proof_member_has_stream(void);
 
 /*
  * Create a single-use token (proof) that authenticates one connection to "leader" as coming from

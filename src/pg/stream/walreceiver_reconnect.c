@@ -14,11 +14,12 @@
  * primary_conninfo (rule S3).  While there is no leader, unsynced WAL is made durable (assumption
  * A4).
  *
- * A login takes up to seven round trips, so it begins during the election, with the member that is
- * expected to win.  No command is sent before that member is the accepted leader (rule P12).
+ * After an election, the connection usually comes from spare_login.c.  The wrappers then answer
+ * IDENTIFY_SYSTEM and TIMELINE_HISTORY once with what the leader has already sent (rule P12).
  */
 #include "postgres.h"
 
+#include "access/xlog_internal.h"
 #include "miscadmin.h"
 #include "storage/ipc.h"
 
@@ -28,6 +29,7 @@
 #include "follow_leader.h"
 #include "net/clock.h"
 #include "redo/early_replay.h"
+#include "spare_login.h"
 #include "stream.h"
 #include "walreceiver_timeouts.h"
 #include "wal/walsync.h"
@@ -37,19 +39,11 @@
 										 * retry */
 #define CONNECT_RETRY_MS		10
 #define CONNECT_RETRY_MS_MAX	500
-#define EARLY_LOGIN_VALID_US	UINT64CONST(2000000)
 
 static const WalReceiverFunctionsType *real_functions;
 static WalReceiverConn *first_conn;	/* handle known to PostgreSQL; NULL before the first connect */
 static WalReceiverConn *current_conn;	/* connection that is open now; NULL if none */
-
-/* The last login to an expected leader since the stream was lost. */
-static struct
-{
-	QuorumNodeId member;		/* 0 if there was none */
-	WalReceiverConn *conn;		/* NULL if the login failed, or the connection has been taken */
-	uint64		expires_at;		/* an older connection may have broken unnoticed */
-}			early;
+static PgqPromotionNews news;	/* of current_conn; each part is handed out once */
 
 static WalReceiverConn *connect_once(const char *appname, const char *conninfo, char **err);
 static long connect_retry_delay_ms(uint64 refused_since);
@@ -69,8 +63,14 @@ resolve_connection(WalReceiverConn *conn)
 static char *
 conn_identify_system(PGQ_WALRCV_IDENTIFY_PARAMS)
 {
+	char	   *system_identifier = news.system_identifier;
+
 	conn = resolve_connection(conn);
-	return (real_functions->walrcv_identify_system) (PGQ_WALRCV_IDENTIFY_ARGS());
+	if (system_identifier == NULL)
+		return (real_functions->walrcv_identify_system) (PGQ_WALRCV_IDENTIFY_ARGS());
+	news.system_identifier = NULL;
+	*primary_tli = news.tli;
+	return system_identifier;
 }
 
 static int
@@ -83,8 +83,17 @@ static void
 conn_readtimelinehistoryfile(WalReceiverConn *conn, TimeLineID tli, char **filename,
 							 char **content, int *size)
 {
-	(real_functions->walrcv_readtimelinehistoryfile) (resolve_connection(conn), tli, filename,
-													  content, size);
+	if (news.history == NULL || tli != news.tli)
+	{
+		(real_functions->walrcv_readtimelinehistoryfile) (resolve_connection(conn), tli, filename,
+														  content, size);
+		return;
+	}
+	*filename = palloc(MAXFNAMELEN);
+	TLHistoryFileName(*filename, tli);
+	*content = news.history;
+	*size = (int) strlen(news.history);
+	news.history = NULL;
 }
 
 static bool
@@ -109,6 +118,8 @@ conn_receive(WalReceiverConn *conn, char **buffer, pgsocket *wait_fd)
 	length = pgq_compression_expand(buffer, length);
 	if (length > 0 && pgq_shared->stream.pid == MyProcPid)
 		pgq_early_replay_note_message(pgq_shared->stream.tli, *buffer, length);
+	if (length == 0 && conn == first_conn)
+		pgq_spare_login_keep();
 	return length;
 }
 
@@ -163,57 +174,6 @@ pgq_stream_conn_close(void)
 		(real_functions->walrcv_disconnect) (conn);
 }
 
-static void
-close_early_connection(void)
-{
-	if (early.conn != NULL)
-		(real_functions->walrcv_disconnect) (early.conn);
-	early.conn = NULL;
-}
-
-/*
- * Log in to the member that is expected to become the leader, once.  A failure is ignored, because
- * the regular attempt will report it.  If the guess proves wrong during the login, the quorum
- * worker terminates this process.
- */
-static void
-log_in_early(void)
-{
-	QuorumMember expected;
-	char	   *conninfo;
-	char	   *err = NULL;
-
-	if (pgq_now_mono() >= early.expires_at)
-		close_early_connection();
-	if (!pgq_follow_begin_early_login(early.member, &expected))
-		return;
-	close_early_connection();
-	early.member = expected.id;
-	pgq_walsync_make_durable();	/* this member may still become the candidate (assumption A4) */
-	conninfo = pgq_conninfo_for_streaming_as_member(&expected, &err);
-	if (conninfo != NULL)
-	{
-		early.conn = connect_once("", conninfo, &err);
-		early.expires_at = pgq_now_mono() + EARLY_LOGIN_VALID_US;
-		pfree(conninfo);
-	}
-	if (err != NULL)
-		pfree(err);
-	pgq_follow_set_wal_receiver_process(MyProcPid, MyLatch);
-}
-
-/* Return the connection of a recent early login to this member, or NULL. */
-static WalReceiverConn *
-take_early_connection(QuorumNodeId member)
-{
-	WalReceiverConn *conn = early.conn;
-
-	if (early.member != member)
-		return NULL;
-	early.conn = NULL;
-	return conn;
-}
-
 /*
  * Let recovery replay the early commits of our last stream, because the history of the leader of
  * "term" will be compared with the replay position (rule U6).  If that takes long, exit and leave
@@ -251,7 +211,6 @@ pgq_stream_conn_await_leader_and_connect(const char *appname, QuorumNodeId *sour
 	{
 		WalReceiverConn *conn;
 		QuorumMember leader;
-		char	   *conninfo;
 
 		if (!wait_for_leader(&leader, term, deadline))
 		{
@@ -261,18 +220,18 @@ pgq_stream_conn_await_leader_and_connect(const char *appname, QuorumNodeId *sour
 		*source = leader.id;
 		pgq_stream_gap_begin();
 
-		conninfo = pgq_conninfo_for_streaming_as_member(&leader, err);
-		if (conninfo == NULL)
-			return NULL;
-
-		conn = take_early_connection(leader.id);
+		conn = pgq_spare_login_take(&leader, *term, &news);
 		if (conn == NULL)
+		{
+			char	   *conninfo = pgq_conninfo_for_streaming_as_member(&leader, false, err);
+
+			if (conninfo == NULL)
+				return NULL;
 			conn = connect_once(appname, conninfo, err);
-		pfree(conninfo);
+			pfree(conninfo);
+		}
 		if (conn != NULL)
 		{
-			close_early_connection();
-			early.member = QUORUM_NO_NODE;
 			await_replay_of_early_wal(*term);
 			set_current_connection(conn);
 			return first_conn;
@@ -358,7 +317,11 @@ wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline)
 {
 	for (;;)
 	{
-		log_in_early();
+		while (pgq_spare_login_prepare_for_election())
+		{
+			pgq_walsync_make_durable();	/* this member may still become the candidate (A4) */
+			pgq_stream_sleep(1);
+		}
 		if (pgq_follow_choose_upstream(leader, term))
 			return true;
 		if (pgq_now_mono() >= deadline)

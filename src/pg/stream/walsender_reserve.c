@@ -76,19 +76,20 @@ is_internal_application(const char *application)
 		strncmp(application, PGQ_PROGRAM_NAME, strlen(PGQ_PROGRAM_NAME)) == 0;
 }
 
+/* A spare walsender has no entry in the backend status. */
 static bool
-is_internal_walsender(pid_t pid)
+has_external_application(pid_t pid)
 {
-	bool		internal = false;
+	bool		external = false;
 
-	for (int i = 1; i <= pgstat_fetch_stat_numbackends() && !internal; i++)
+	for (int i = 1; i <= pgstat_fetch_stat_numbackends() && !external; i++)
 	{
 		const LocalPgBackendStatus *backend = pgq_backend_status(i);
 
-		internal = backend != NULL && backend->backendStatus.st_procpid == pid &&
-			is_internal_application(backend->backendStatus.st_appname);
+		external = backend != NULL && backend->backendStatus.st_procpid == pid &&
+			!is_internal_application(backend->backendStatus.st_appname);
 	}
-	return internal;
+	return external;
 }
 
 /*
@@ -108,7 +109,7 @@ count_external_walsenders(const QuorumView *view, pid_t *last_pid)
 		SpinLockAcquire(&walsnd->mutex);
 		pid = walsnd->pid;
 		SpinLockRelease(&walsnd->mutex);
-		if (pid == 0 || pgq_proof_is_any_member(view, pid) || is_internal_walsender(pid))
+		if (pid == 0 || !has_external_application(pid) || pgq_proof_is_any_member(view, pid))
 			continue;
 		*last_pid = pid;
 		count++;
