@@ -6,7 +6,7 @@
 # the processors even when idle.  docs/internals/measuring.md describes the method.
 #
 # usage: regions.pl --bindir DIR --root DIR --writer FILE --relay FILE [--rtt 'MS ...'] [--jitter MS] [--loss PERCENT]
-#	[--rounds N] [--no-patroni] [--keep]
+#	[--rounds N] [--no-commits] [--no-patroni] [--keep]
 # exit status: 1 if pg_quorum loses an acknowledged row.
 use strict;
 use warnings;
@@ -14,7 +14,7 @@ use FindBin ();
 use lib "$FindBin::RealBin/../perl", $FindBin::RealBin;
 use File::Spec ();
 use Getopt::Long ();
-use List::Util qw(max);
+use List::Util qw(first max);
 use PatroniCluster;
 use QuorumMedian;
 use QuorumNet;
@@ -24,11 +24,12 @@ use Time::HiRes qw(sleep time);
 use Writers;
 
 my @arguments = @ARGV;
-my %option = (rtt => 80, rounds => 5, patroni => 1);
-Getopt::Long::GetOptions(\%option, qw(bindir=s root=s writer=s relay=s rtt=s jitter=i loss=f rounds=i patroni! keep))
+my %option = (rtt => 80, rounds => 5, commits => 1, patroni => 1);
+Getopt::Long::GetOptions(\%option,
+	qw(bindir=s root=s writer=s relay=s rtt=s jitter=i loss=f rounds=i commits! patroni! keep))
   and $option{rounds} > 0
   or die "usage: regions.pl --bindir DIR --root DIR --writer FILE --relay FILE [--rtt 'MS ...'] [--jitter MS]\n"
-  . "\t[--loss PERCENT] [--rounds N] [--no-patroni] [--keep]\n";
+  . "\t[--loss PERCENT] [--rounds N] [--no-commits] [--no-patroni] [--keep]\n";
 
 my @client_counts = (1, 8);
 my $turn_seconds = 3;
@@ -50,6 +51,7 @@ my $network = QuorumNodes::network();
 my $bindir = $root . $option{bindir};
 my $next_id = 1;
 my @load_averages;
+my $round_trip_s = QuorumNet::longest_round_trip($option{rtt}) / 1000;
 
 sub note_load { push @load_averages, (split ' ', (QuorumNodes::read_lines('/proc/loadavg'))[0])[0]; return }
 
@@ -146,8 +148,8 @@ sub writes_of
 	return @writes;
 }
 
-# Call $fault while the clients write.  Returns the longest time in seconds between two acknowledged writes, the new
-# leader, and the IDs of the acknowledged rows.
+# Call $fault while the clients write.  Returns the longest time in seconds between two acknowledged writes, the time
+# from the fault to the new leader's first one, the new leader, and the IDs of the acknowledged rows.
 sub pause_after
 {
 	my ($servers, $leader, $fault) = @_;
@@ -155,6 +157,7 @@ sub pause_after
 
 	$servers->wait_for(60, 'a client writes', sub { scalar writes_of(@writers) });
 	sleep 1 + rand $PatroniCluster::settings{loop_wait};    # the fault must not depend on the phase of Patroni's loop
+	QuorumNodes::note_segments($servers->pids($leader));
 	my $fault_at = 1000 * time();
 	$fault->();
 	$servers->wait_for(
@@ -167,21 +170,24 @@ sub pause_after
 
 	my @writes = writes_of(@writers);
 	my $pause = max map { $writes[$_][0] - $writes[ $_ - 1 ][0] } grep { $writes[$_][0] > $fault_at } 1 .. $#writes;
-	return ($pause / 1000, $servers->by_port($writes[-1][1]), map { $_->[2] } @writes);
+	my $resumed = first { $_->[1] != $leader->{port} } @writes;
+	return (
+		$pause / 1000,
+		($resumed->[0] - $fault_at) / 1000,
+		$servers->by_port($writes[-1][1]),
+		map { $_->[2] } @writes);
 }
 
 # %system has functions of the leader: "switch_over", "kill_host", "restart" and "restart_host", which start what a
-# fault has ended, and "await_health".  Returns { fault => [pauses] }, and the number of lost rows.
+# fault has ended, and "await_health", which returns the lease in seconds.  Returns { fault => [pauses] }, the number
+# of lost rows, and { fault => [round trips until the new leader's first commit] }.
 sub measure_pauses
 {
 	my ($title, $servers, %system) = @_;
 	my ($leader) = $servers->nodes;
-	my (%pauses, @acknowledged);
+	my (%pauses, %round_trips, @acknowledged);
 	my %steps = (
-		'Postmaster killed' => [
-			sub { QuorumNodes::note_segments($servers->pids(@_)); kill 'KILL', $servers->postmaster_pid(@_) },
-			$system{restart}
-		],
+		'Postmaster killed' => [ sub { kill 'KILL', $servers->postmaster_pid(@_) }, $system{restart} ],
 		'Switchover' => [ $system{switch_over}, sub { } ],
 		'Host lost' => [
 			sub { $network->power_off($_[0]{number}); $system{kill_host}->(@_) },
@@ -193,18 +199,24 @@ sub measure_pauses
 		my ($cause, $end) = @{ $steps{$fault} };
 		my $old = $leader;
 
-		$system{await_health}->($old);
-		(my $pause, $leader, my @ids) = pause_after($servers, $old, sub { $cause->($old) });
+		my $lease_s = $system{await_health}->($old);
+		(my $pause, my $until_commit, $leader, my @ids) = pause_after($servers, $old, sub { $cause->($old) });
 		$end->($old);
 		push @{ $pauses{$fault} }, $pause;
+
+		# Before a switchover starts, the leader tests its target, and continues to commit.
+		my %waited =
+		  ('Postmaster killed' => $until_commit, 'Switchover' => $pause, 'Host lost' => $until_commit - $lease_s);
+		push @{ $round_trips{$fault} }, $waited{$fault} / $round_trip_s if $round_trip_s;
 		push @acknowledged, @ids;
 		note_load();
-		printf "after %d s: %s, %s: %.2f s\n", time() - $^T, $title, lc $fault, $pause;
+		printf "after %d s: %s, %s: %.2f s; the new leader commits %.2f s after the fault\n", time() - $^T, $title,
+		  lc $fault, $pause, $until_commit;
 	}
 	my %present = map { $_ => 1 } split /\n/, $servers->query($leader, 'SELECT id FROM drill');
 	my $lost = grep { !$present{$_} } @acknowledged;
 	printf "%s has lost %d of %d acknowledged rows\n", $title, $lost, scalar @acknowledged;
-	return (\%pauses, $lost);
+	return (\%pauses, $lost, \%round_trips);
 }
 
 sub measure_quorum
@@ -220,16 +232,21 @@ sub measure_quorum
 		'pg_quorum',
 		$servers,
 		switch_over => sub { $servers->query(@_, 'SELECT quorum.switchover()') },
-		kill_host => sub { QuorumNodes::note_segments($servers->pids(@_)); $servers->signal_all(@_, 'KILL') },
+		kill_host => sub { $servers->signal_all(@_, 'KILL') },
 		restart => $restart,
 		restart_host => $restart,
 		await_health => sub {
 			my ($leader) = @_;
 			$servers->wait_for(
 				300,
-				'all members are healthy',
-				sub { !$servers->complaints($leader) },
+				'all members are healthy, and each has a stream or a spare login',
+				sub {
+					!$servers->complaints($leader)
+					  && !grep { ($servers->psql($_, 'SELECT count(*) FROM pg_stat_get_wal_senders()'))[1] !~ /^[1-9]/ }
+					  $servers->nodes;
+				},
 				sub { sleep 0.5 });
+			return $servers->query($leader, 'SELECT extract(epoch FROM lease_length) FROM quorum.status');
 		});
 }
 
@@ -244,17 +261,21 @@ sub measure_patroni
 		kill_host => sub { $patroni->kill_member(@_) },
 		restart => sub { },
 		restart_host => sub { $patroni->start_etcd(@_); $patroni->start_patroni(@_) },
-		await_health => sub { $patroni->wait_until_ready(@_) });
+		await_health => sub { $patroni->wait_until_ready(@_); return 0 });
 }
 
 sub format_pauses { my (@pauses) = @_; return sprintf '%.2f (%.2f)', median(@pauses), max(@pauses) }
 
 print "starting the servers in $workspace\n";
 my $quorum = start_cluster('quorum', 0, extension => 1, conninfo => "user=postgres password=$PatroniCluster::password");
-my $plain = start_cluster('plain', 3, extension => 0);
-my @rows = measure_commits($quorum, $plain);
-$plain->destroy;
-my ($ours, $lost) = measure_quorum($quorum);
+my @rows;
+if ($option{commits})
+{
+	my $plain = start_cluster('plain', 3, extension => 0);
+	@rows = measure_commits($quorum, $plain);
+	$plain->destroy;
+}
+my ($ours, $lost, $round_trips) = measure_quorum($quorum);
 $quorum->destroy if !$lost;
 my ($theirs) = $option{patroni} && !$lost ? measure_patroni() : ();
 
@@ -268,6 +289,9 @@ for my $fault (@faults)
 		median(@{ $ours->{$fault} }) / median(@{ $theirs->{$fault} }))
 	  : '|';
 }
+push @rows, sprintf "| %s: round trips to the next commit%s, median (most) | %s | | |\n", $_,
+  $_ eq 'Host lost' ? ' beyond the lease' : '', format_pauses(@{ $round_trips->{$_} })
+  for grep { $round_trips->{$_} } @faults;
 print "\n| Round trip of $option{rtt} ms | pg_quorum | Compared with | Ratio (95 % interval) |\n|---|---|---|---|\n",
   @rows;
 printf "\nload average: %.1f (max %.1f); duration: %d s\n", median(@load_averages), max(@load_averages), time() - $^T;
