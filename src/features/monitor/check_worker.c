@@ -50,7 +50,6 @@
 															 * extension's database, and after a
 															 * change in the cluster */
 #define FAILURES_MAX			100	/* slow down after this many workers have failed to connect */
-#define OMITTED					"(not shown)"	/* stands for a value in a message */
 
 /* The message and the format of each finding that was made in C, in turn. */
 static List *formats;
@@ -133,30 +132,61 @@ pgq_check_worker_remember_format(const char *message, const char *format)
 }
 
 /*
- * Return true if anyone may see this argument of a message: a number that is not a quoted value,
- * the name of a member, setting or replication slot, or one of our own words.  "before" is the text
- * that precedes it.
+ * Return true if anyone may see this argument of a message: a number or time span that is not a
+ * quoted value, the name of a member, setting or replication slot, or one of our own words.
+ * "before" is the text that precedes it.
  */
 static bool
 is_public_argument(const char *argument, const char *before, const QuorumView *view)
 {
-	static const char *const words[] = {"data", "WAL", "hours", "days", "soon", " is", "s are", "s"};
+	static const char *const words[] = {"", "data", "WAL", "minutes", "hours", "days", "soon", " is", "s are", "s"};
 
 	if (quorum_view_find_name(view, argument) != NULL ||
 		GetConfigOption(argument, true, false) != NULL)
 		return true;
+	if (pg_str_endswith(before, "slot \"") || pg_str_endswith(before, "slot "))
+		return argument[strspn(argument, "abcdefghijklmnopqrstuvwxyz0123456789_\", ")] == '\0';
 	if (pg_str_endswith(before, "\""))
-		return pg_str_endswith(before, "slot \"") &&
-			argument[strspn(argument, "abcdefghijklmnopqrstuvwxyz0123456789_")] == '\0';
+		return false;
+	if (strncmp(argument, "in ", 3) == 0)
+		argument += 3 + strspn(argument + 3, "0123456789 ");
+	argument += strspn(argument, "0123456789.-");
 	for (size_t i = 0; i < lengthof(words); i++)
 		if (strcmp(argument, words[i]) == 0)
 			return true;
-	return argument[strspn(argument, "0123456789.")] == '\0';
+	return false;
 }
 
 /*
- * Return the format of a message, with OMITTED in place of each argument that is not public, and
- * without a cause after a final colon.  A format that does not match the message reveals no value.
+ * Reword the end of a text, so that it is complete without the value that would follow.  Returns
+ * false if we know no such wording.
+ */
+static bool
+reword_without_value(StringInfo text)
+{
+	static const char *const wordings[][2] = {
+		{": ", ""}, {" (", ""}, {"the certificate \"", "a certificate"}, {"the library \"", "a library"},
+		{"the private key \"", "a private key"}, {"role \"", "a role"}, {"database \"", "a database"},
+		{"publication \"", "a publication"}, {"read \"", "read a file"}, {"fails for \"", "fails"},
+		{" of \"", " of a configuration file"}, {" is \"", " has an unsuitable value"},
+		{"file system of the ", "file system of a tablespace"}, {"clock of ", "clock of a standby"},
+		{"does not match ", "does not match the configured one"}, {"only until ", "only for a limited time"}
+	};
+
+	for (size_t i = 0; i < lengthof(wordings); i++)
+	{
+		if (!pg_str_endswith(text->data, wordings[i][0]))
+			continue;
+		text->len -= (int) strlen(wordings[i][0]);
+		appendStringInfoString(text, wordings[i][1]);
+		return true;
+	}
+	return false;
+}
+
+/*
+ * Return a message without the arguments that are not public, or NULL if that would leave a gap.
+ * The result is built from the format, so a format that does not match reveals no value.
  */
 static const char *
 omit_values(const char *message, const char *format, const QuorumView *view)
@@ -184,17 +214,12 @@ omit_values(const char *message, const char *format, const QuorumView *view)
 		message += strlen(argument);
 		if (is_public_argument(argument, text.data, view))
 			appendStringInfoString(&text, argument);
-		else if (*format == '\0' && pg_str_endswith(text.data, ": "))
-			return pnstrdup(text.data, text.len - 2);
-		else
+		else if (!reword_without_value(&text))
+			return NULL;
+		else if (*format == '"' || *format == ')')
 		{
-			if (*format == '"' && pg_str_endswith(text.data, "\""))
-			{
-				text.len--;
-				format++;
-				message += *message != '\0';
-			}
-			appendStringInfoString(&text, OMITTED);
+			format++;
+			message += *message != '\0';
 		}
 	}
 	return text.data;
@@ -215,20 +240,21 @@ store_finding(int row, const QuorumView *view, HttpFinding *finding)
 {
 	const char *message = get_result_column(row, 3, "");
 	const char *format = get_result_column(row, 4, "%s");
+	const char *shown;
 
 	strlcpy(finding->severity, get_result_column(row, 1, ""), sizeof(finding->severity));
 	strlcpy(finding->topic, get_result_column(row, 2, ""), sizeof(finding->topic));
 	for (int i = 0; i < list_length(formats); i += 2)
 		if (strcmp(list_nth(formats, i), message) == 0)
 			format = list_nth(formats, i + 1);
-	strlcpy(finding->what, omit_values(message, format, view), sizeof(finding->what));
+	shown = omit_values(message, format, view);
 
-	/* A check that has passed is not worth a line with gaps. */
-	if (strcmp(finding->severity, "ok") == 0 && strstr(finding->what, OMITTED) != NULL)
-		finding->what[0] = '\0';
-	else if (strcmp(finding->what, OMITTED) == 0)
-		snprintf(finding->what, sizeof(finding->what), "a check of the topic \"%s\" has failed",
-				 finding->topic);
+	/* A check that has passed is not worth a line without its values. */
+	if (strcmp(finding->severity, "ok") == 0 && (shown == NULL || strcmp(shown, message) != 0))
+		shown = "";
+	else if (shown == NULL)
+		shown = psprintf("a check of the topic \"%s\" has failed", finding->topic);
+	strlcpy(finding->what, shown, sizeof(finding->what));
 }
 
 /*
