@@ -83,6 +83,8 @@ fill_member_health(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int
 			stats->unelectable_reason.text : quorum_member_unfit(member);
 		health->unelectable_kind = pgq_reason_kind(&stats->unelectable_reason);
 	}
+	if (member->handed_over && health->not_streaming && health->unelectable_reason == NULL)
+		health->own_kind = PGQ_PROBLEM_HANDED_OVER;
 	if (member->member.kind == QUORUM_WITNESS && member->report.space_low)
 	{
 		health->own_reason = QUORUM_FULL_TEXT;

@@ -124,7 +124,8 @@ add_summary(const QuorumView *view, const PgqHealthReport *report, HttpBuffer *b
 		return;
 	}
 	for (int i = 0; i < report->member_problem_count; i++)
-		if (report->problems[i].kind == PGQ_PROBLEM_NO_WAL)
+		if (report->problems[i].kind == PGQ_PROBLEM_NO_WAL ||
+			report->problems[i].kind == PGQ_PROBLEM_HANDED_OVER)
 			return;
 	http_buf_printf(body, "<p>%d of %d voters %s reachable.", forecast->reachable, forecast->voters,
 					forecast->reachable == 1 ? "is" : "are");

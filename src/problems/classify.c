@@ -74,6 +74,8 @@ check_member(const PgqCluster *cluster, const PgqMemberHealth *member, PgqHealth
 	else if (member->reported != NULL)
 		(void) snprintf(pgq_report_add(report, member->reported_kind, name, NULL)->text,
 						PGQ_PROBLEM_SIZE, "%s", member->reported);
+	else if (own == PGQ_PROBLEM_HANDED_OVER)
+		pgq_report_add(report, own, name, NULL);
 	else if (member->refuses)
 		pgq_report_add(report, PGQ_PROBLEM_PORT_CLOSED, name, NULL);
 	else if (member->session_error != NULL && own != PGQ_PROBLEM_DAMAGE)

@@ -53,6 +53,9 @@
 /* What a standby reports while it streams, but recovery does not allow sessions yet. */
 #define PGQ_STARTING_TEXT	"it does not accept connections yet"
 
+/* Reason in quorum.members for a former leader, until it streams after a switchover. */
+#define PGQ_HANDED_OVER_TEXT	"has handed over the leadership, and is not a standby yet"
+
 /* Start of the status reason of a leader that lacks a logical slot.  The name follows. */
 #define PGQ_LOST_SLOT_TEXT	"a leader change lost logical replication slot"
 

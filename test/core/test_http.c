@@ -478,6 +478,10 @@ test_verdict(void)
 			   strstr(answered, "No problems") == NULL, "paused replay is shown with its remedy");
 	snapshot.members[2].lag.cause = QUORUM_LAG_NONE;
 	snapshot.members[2].walsender_state = NULL;
+	snapshot.view.members[2].handed_over = true;
+	test_claim(PAGE_HAS("Degraded: a leads", "c has handed over", "This is normal") &&
+			   strstr(answered, "receives no WAL") == NULL, "a former leader is not blamed for its restart");
+	snapshot.view.members[2].handed_over = false;
 	pgq_reason_set(&snapshot.view.members[2].reason, PGQ_PROBLEM_OTHER, "cannot follow a: no password");
 	test_claim(PAGE_HAS("Degraded: a leads", "c receives no WAL: cannot follow a: no password") &&
 			   strstr(answered, "voters are reachable") == NULL,
@@ -583,7 +587,7 @@ test_problem_kinds(void)
 			test_claim(false, "no other kind claims the words of a kind");
 		rows += pgq_problem_types[kind].text != NULL;
 	}
-	test_claim(rows == 62, "every kind has a text");
+	test_claim(rows == 63, "every kind has a text");
 	test_claim(PGQ_PROBLEM_NO_CLONE_SOURCE == 25 && PGQ_PROBLEM_STANDBY_CLUSTER == 73 && PGQ_PROBLEM_COPY == 106 &&
 			   PGQ_PROBLEM_NO_WAL == 139, "the numbers that other members receive have not changed");
 }

@@ -157,6 +157,8 @@ fill_member_health(Survey *survey, const Member *member, PgqMemberHealth *info)
 	}
 	info->own_reason = member_get_status_view_column(member, "reason");
 	info->own_kind = endpoint_reason_kind(member->endpoint);
+	if (info->own_reason == NULL && reported_kind == PGQ_PROBLEM_HANDED_OVER && !member->streaming)
+		info->own_kind = reported_kind;
 	if (member->endpoint == NULL &&
 		(electable || strcmp(member->kind, "witness") == 0 || reported_kind == PGQ_PROBLEM_STARTING ||
 		 reported_kind == PGQ_PROBLEM_KEPT_COMMITS || reported_kind == PGQ_PROBLEM_OWN_FAULT))
