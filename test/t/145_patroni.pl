@@ -24,6 +24,7 @@ delete $ENV{PGAPPNAME};    # Patroni's sessions are recognized by application_na
 my $base = PostgreSQL::Test::Utils::tempdir();
 my $superuser = getpwuid $<;
 my $preloads = 0;
+my $has_roles = `patroni --version` !~ /^patroni [34]\./;    # it has parameters and rules for each role
 local $ENV{PATRONICTL_CONFIG_FILE} = "$base/1.yml";
 my %process;    # IPC::Run handles of etcd and the Patroni processes
 
@@ -63,12 +64,15 @@ sub write_configuration
 		'quorum.address' => "127.0.0.1:$port{$number}[1]");
 	my $parameters = JSON::PP->new->encode(
 		{ unix_socket_directories => $sockets, shared_buffers => '16MB', $preloads ? %preload : () });
+	my $rules = 'local all all trust, host all all 127.0.0.1/32 md5, host replication replicator 127.0.0.1/32 md5';
+	my $site = $number == 3 ? 'west' : 'east';
 	chomp(my $bindir = `pg_config --bindir`);
 
 	unlink "$base/$number.yml";
 	append_to_file("$base/$number.yml", <<"END");
 scope: shop
 name: n$number
+site: $site
 etcd3: {host: "127.0.0.1:$port{4}[1]"}
 restapi: {listen: "$api", connect_address: "$api"}
 watchdog: {mode: "off"}
@@ -85,8 +89,11 @@ postgresql:
     superuser: {username: $superuser, password: one}
     replication: {username: replicator, password: two}
   basebackup: [{checkpoint: fast}, no-sync]
-  pg_hba: [local all all trust, host all all 127.0.0.1/32 md5, host replication replicator 127.0.0.1/32 md5]
+  pg_hba: [$rules]
+  pg_hba_replica: [local all app reject, $rules]
   parameters: $parameters
+  parameters_primary: {lock_timeout: 1h}
+  parameters_replica: {statement_timeout: 1h, max_standby_streaming_delay: 1min}
 END
 	return;
 }
@@ -167,7 +174,7 @@ start_process(
 write_configuration($_) for 1 .. 3;
 start_patroni(1 .. 3);
 my ($primary, $synchronous) = wait_for_patroni();
-ask($primary, 'CREATE TABLE written (id int PRIMARY KEY)');
+ask($primary, 'CREATE TABLE written (id int PRIMARY KEY); CREATE ROLE app LOGIN');
 my $writer = QuorumWriter->new(
 	'host=' . join(',', ($sockets) x 3) . ' port=' . join(',', map { $port{$_}[0] } 1 .. 3) . ' dbname=postgres');
 
@@ -228,10 +235,26 @@ sub init
 
 sub join_standby
 {
-	my ($number) = @_;
+	my ($number, @options) = @_;
 	pg_ctl($number, 'stop');
 	return command('join', '-D', directory($number), "--name=n$number", "--address=127.0.0.1:$port{$number}[1]",
-		'--restored', "\@$token");
+		'--restored', @options, "\@$token");
+}
+
+sub delete_lines
+{
+	my ($number, $file, $pattern) = @_;
+	my $path = directory($number) . "/$file";
+	return write_file($path, join '', grep { !/$pattern/ } split /^/, slurp_file($path));
+}
+
+# Follow the hint with which join refuses the configuration of a replica.
+sub join_with_primary_configuration
+{
+	my ($number) = @_;
+	delete_lines($number, 'pg_hba.conf', qr/app reject/);
+	delete_lines($number, 'postgresql.conf', qr/^statement_timeout/);
+	return join_standby($number, $has_roles ? '--set=lock_timeout=1h' : ());
 }
 
 sub pause
@@ -275,7 +298,7 @@ if ($ENV{LONG})
 	pause();
 	stop_process($_) for others($primary);
 	works('init', init());
-	works('one standby joins', join_standby($joined));
+	works('one standby joins', join_with_primary_configuration($joined));
 	back_to_patroni($joined);
 	preload_library();
 }
@@ -302,11 +325,16 @@ check_rows('Patroni is resumed by mistake');
 pause();
 
 my %inode = map { $_ => (stat directory($_) . '/global/pg_control')[1] } $one, $other;
-works('the first standby joins', join_standby($one));
+like(
+	join(' ', join_standby($one)),
+	qr/^1 .*differs from the leader's in: statement_timeout, lock_timeout, pg_hba.conf$/ms,
+	'join refuses the parameters and rules of a replica') if $has_roles;
+works('the first standby joins', join_with_primary_configuration($one));
 like(join(' ', join_standby($other)), qr/^1 .*Patroni is still running/s,
 	'join refuses while Patroni runs on its host');
 disable_patroni($other, $disable_standbys[1]);
-works('the second standby joins', join_standby($other));
+delete_lines($other, 'postgresql.conf', qr/overwritten by Patroni/);
+works('the second standby joins, with differences that its owner has accepted', join_standby($other));
 is_deeply({ map { $_ => (stat directory($_) . '/global/pg_control')[1] } $one, $other },
 	\%inode, '... both without a new copy');
 disable_patroni($primary, $disable_primary);
@@ -318,6 +346,10 @@ my ($hand_over, @stop_and_start) = $page->block('pg_quorum switchover', '/srv/pg
 shell("$hand_over --to=n$one");
 $primary = $one;
 wait_for_cluster();
+my $timeouts = q(SELECT current_setting('statement_timeout'), current_setting('lock_timeout'));
+is( (run_it('psql', '-XAt', '-h', $sockets, '-p', $port{$one}[0], qw(-U app -d postgres -c), $timeouts))[1],
+	$has_roles ? "0|1h\n" : "0|0\n",
+	'the converted standby leads with the rules and parameters of a primary');
 shell($_) for @stop_and_start;
 wait_for_cluster();
 is(ask($former, q(SELECT count(*) FROM pg_settings WHERE name = 'max_connections' AND source = 'command line')),

@@ -192,3 +192,11 @@ patroni_allows_join(const char *directory)
 		refuse("Patroni is still running for this server, as process %d",
 			   "Stop it first: systemctl disable --now patroni", pid);
 }
+
+bool
+patroni_has_written(const char *config_file)
+{
+	const char *text = file_read_if_possible(config_file);
+
+	return text != NULL && strstr(text, PATRONI_COMMENT) != NULL;
+}

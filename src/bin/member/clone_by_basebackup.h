@@ -99,6 +99,7 @@ extern void join_rollback_save(const Clone *clone, const char *path);
 
 /* ---- leader_rules.c ---- */
 
+extern bool leader_rules_differ(const Clone *clone, ConfigFile file);
 extern void leader_rules_write(const Clone *clone, ConfigFile file, const char *path);
 
 /* ---- leader_config.c ---- */
@@ -107,6 +108,7 @@ extern const char leader_config_sql[];
 extern bool leader_config_read(PGconn *conn);
 extern void leader_config_locate(Clone *clone, PGconn *conn);
 extern bool leader_config_check(const Clone *clone, Settings *inherited);
+extern void leader_config_find_differences_as_leader(const Clone *clone, Settings *differing);
 extern bool leader_config_write_settings(const Clone *clone, Settings *settings);
 extern void leader_config_print_differences(const Clone *clone);
 extern const char *leader_config_rules(const char *source);

@@ -32,6 +32,9 @@
 #define TRUE_VALUES		"on|true|yes|1"
 #define FALSE_VALUES	"off|false|no|0"
 
+/* Settings that have no effect on a primary. */
+#define STANDBY_SETTINGS "hot_standby_feedback|max_standby_*|recovery_*|archive_cleanup_command|sync_replication_slots"
+
 /* The lines that initdb and pg_createcluster write on every host, as name and value. */
 #define GENERATED_LINES "max_connections 100|shared_buffers 128MB|dynamic_shared_memory_type posix|" \
 	"max_wal_size 1GB|min_wal_size 80MB|autovacuum_worker_slots 16|*timezone *UTC|*timezone GMT|" \
@@ -724,6 +727,29 @@ is_equivalent(const char *one, const char *other)
 	return is_same_value(one, other) || (one != NULL && other != NULL &&
 		((matches(TRUE_VALUES, one) && matches(TRUE_VALUES, other)) ||
 		 (matches(FALSE_VALUES, one) && matches(FALSE_VALUES, other))));
+}
+
+/*
+ * Add the settings to *differing in which an existing standby's postgresql.conf differs from the
+ * leader's, and that would take effect when it leads.  Those that describe a host are left out.
+ */
+void
+leader_config_find_differences_as_leader(const Clone *clone, Settings *differing)
+{
+	const Settings *here = &read_host_config(clone, true, false)->effective;
+	const Settings *altered = &read_host_config(clone, false, true)->effective;
+
+	for (int i = 0; leader.is_complete && i < here->count + leader.files.count; i++)
+	{
+		const char *name = i < here->count ? here->names[i] : leader.files.names[i - here->count];
+
+		if (!pgq_setting_is(name, JOIN_IDENTITY | JOIN_HOST | JOIN_PATH | JOIN_SHARED | UPGRADE_FILE) &&
+			!matches("quorum.*|" STANDBY_SETTINGS, name) && settings_get(altered, name) == NULL &&
+			settings_get(&clone->extra, name) == NULL &&
+			settings_get(&leader.cluster_wide, name) == NULL &&
+			!is_equivalent(settings_get(here, name), settings_get(&leader.files, name)))
+			settings_put(differing, name, "");
+	}
 }
 
 /* Print the settings in which the finished configuration differs from the leader's. */

@@ -66,6 +66,18 @@ canonical_rules(const char *text, bool of_members)
 	return result->data;
 }
 
+/* Return true if the new member's HBA_FILE or IDENT_FILE is known to have other rules. */
+bool
+leader_rules_differ(const Clone *clone, ConfigFile file)
+{
+	const char *path = server_setting(&clone->server, config_file_settings[file]);
+	const char *text = path != NULL ? file_read_text_if_exists(path) : NULL;
+
+	return text != NULL && leader_config_rules("raw hba")[0] != '\0' &&
+		strcmp(canonical_rules(text, false),
+			   canonical_rules(leader_config_rules(file == HBA_FILE ? "raw hba" : "raw ident"), false)) != 0;
+}
+
 /* Return the rules in "text" that "present" lacks. */
 static const char *
 missing_rules(const char *text, const char *present)
