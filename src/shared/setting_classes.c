@@ -94,6 +94,8 @@ static const Row rows[] = {
 		.upgrade = UPGRADE_REPLACED, .sandbox = SANDBOX_RESERVED},
 	{"hba_file", .settings = SETTINGS_PER_HOST, .join = JOIN_HOST, .upgrade = UPGRADE_REPLACED,
 		.sandbox = SANDBOX_RESERVED},
+	{"hosts_file", .settings = SETTINGS_PER_HOST, .join = JOIN_HOST, .upgrade = UPGRADE_REPLACED,
+		.sandbox = SANDBOX_RESERVED},
 	{"ident_file", .settings = SETTINGS_PER_HOST, .join = JOIN_HOST, .upgrade = UPGRADE_REPLACED,
 		.sandbox = SANDBOX_RESERVED},
 	{"krb_server_keyfile", .upgrade = UPGRADE_FILE},

@@ -11,8 +11,9 @@ cd "$(dirname "$0")/../.." || exit 1
 
 releases=${RELEASES:-15 16 17 18 19}
 roots=${ROOTS:-/var/cache/pg_quorum-releases}
-# By default, run test/t/internals, and one program each for logical slots, the archive, the deputy and early sending.
-only=${ONLY:-sql $(sed -n 's/^\([0-9]*\)_.*/\1/p' test/t/internals | tr '\n' ' ')161 220 240 260}
+# By default, run test/t/internals, and one program each for logical slots, the archive, the deputy, early sending and
+# the features of PostgreSQL 19.
+only=${ONLY:-sql $(sed -n 's/^\([0-9]*\)_.*/\1/p' test/t/internals | tr '\n' ' ')161 220 240 260 545}
 # These programs test the protocol, the HTTP server or the build, which are the same for all releases.  The gate runs
 # them on the host's release, so none of them may be in test/t/long.
 independent='060 062 064 134 136 139 140 142 171 212 280 284 296 297 301 360 370 380 421 480 481 491'

@@ -387,6 +387,11 @@ pgq_slot_set_persistency(ReplicationSlotPersistency persistency)
 #define PGQ_NEEDS_COLLATE		true
 #endif
 
+/* From PostgreSQL 19 on, pg_hosts.conf can select the server's certificate by host name. */
+#if PG_VERSION_NUM >= 190000
+#define PGQ_HAVE_SNI
+#endif
+
 /* Acquire a slot; raises an error if it is in use.  PostgreSQL 18 added error_if_invalid. */
 #if PG_VERSION_NUM >= 180000
 #define pgq_slot_acquire_nowait(name)	ReplicationSlotAcquire((name), true, true)

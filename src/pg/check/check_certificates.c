@@ -155,7 +155,7 @@ pgq_check_certificates(PgqReportFinding report)
 			report("warning", "The key has a passphrase, and ssl_passphrase_command_supports_reload is off.",
 				   "Restart this server.", "this server cannot load its changed certificate files without a restart");
 		if (pgq_certificate_is_custom())	/* the quorum worker renews the cluster's own */
-			check_certificate_expiry(report, GetConfigOption("ssl_cert_file", false, false), false, "ssl_cert_file");
+			check_certificate_expiry(report, pgq_certificate_get_presented(), false, "ssl_cert_file");
 		check_certificate_expiry(report, GetConfigOption("ssl_ca_file", false, false), true, "ssl_ca_file");
 	}
 	pgq_conninfo_get_value(conninfo, "sslcert", path, sizeof(path));

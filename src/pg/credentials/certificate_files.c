@@ -19,10 +19,13 @@
 #include "access/xact.h"
 #include "miscadmin.h"
 #include "utils/guc.h"
+#include "utils/memutils.h"
 
+#include "base/compat.h"
 #include "base/conninfo.h"
 #include "base/files.h"
 #include "base/guc.h"
+#include "base/libpq_backend.h"
 #include "certificate_files.h"
 #include "net/replace_file.h"
 #include "shared/cluster_certificates.h"
@@ -233,11 +236,80 @@ pgq_certificate_set_guc_defaults(void)
 		SetConfigOption("ssl", "on", PGC_SIGHUP, PGC_S_DYNAMIC_DEFAULT);
 }
 
+#ifdef PGQ_HAVE_SNI
+
+/* Parse pg_hosts.conf, which may be missing.  Returns false if it is not valid. */
+bool
+pgq_certificate_read_hosts_file(List **lines)
+{
+	*lines = NIL;
+	return !pgq_file_is_visible(HostsFileName) || load_hosts(lines, NULL) != HOSTSFILE_LOAD_FAILED;
+}
+
+/*
+ * Return the certificate that these lines of pg_hosts.conf select for the connections of other
+ * members, or an empty string if they reject them.  libpq sends a host name, but no IP address.
+ */
+const char *
+pgq_certificate_select_for_members(List *lines)
+{
+	char		host[QUORUM_HOST_SIZE];
+	char		sslsni[PGQ_CONNINFO_VALUE_SIZE];
+	uint16		port;
+	const char *certificate = "";
+
+	pgq_conninfo_get_value(pgq_conninfo, "sslsni", sslsni, sizeof(sslsni));
+	if (!pgq_guc_split_address(pgq_address, host, &port) || strcmp(sslsni, "0") == 0 ||
+		host[strspn(host, "0123456789.")] == '\0' || strchr(host, ':') != NULL)
+		strlcpy(host, "/no_sni/", sizeof(host));
+	foreach_ptr(HostsLine, line, lines)
+	{
+		foreach_ptr(char, name, line->hostnames)
+		{
+			if (pg_strcasecmp(name, host) == 0)
+				return line->ssl_cert;
+			if (strcmp(name, "*") == 0)
+				certificate = line->ssl_cert;
+		}
+	}
+	return certificate;
+}
+#endif
+
+/*
+ * Return the certificate that this server presents to the other members, or an empty string if it
+ * has none for them.  With ssl_sni, any line in pg_hosts.conf overrides ssl_cert_file.
+ */
+const char *
+pgq_certificate_get_presented(void)
+{
+#ifdef PGQ_HAVE_SNI
+	static char path[MAXPGPATH];
+
+	if (ssl_sni)
+	{
+		MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "pg_quorum hosts file",
+													  ALLOCSET_SMALL_SIZES);
+		MemoryContext caller = MemoryContextSwitchTo(scratch);
+		List	   *lines;
+
+		/* Like the postmaster, keep the previous result if the file is not valid. */
+		if (pgq_certificate_read_hosts_file(&lines))
+			strlcpy(path, lines == NIL ? get_setting("ssl_cert_file") :
+					pgq_certificate_select_for_members(lines), sizeof(path));
+		MemoryContextSwitchTo(caller);
+		MemoryContextDelete(scratch);
+		return path;
+	}
+#endif
+	return get_setting("ssl_cert_file");
+}
+
 /* Return true if the user has installed a certificate, or has turned off that of the cluster. */
 bool
 pgq_certificate_is_custom(void)
 {
-	return ssl_is_on() ? strcmp(get_setting("ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) != 0 :
+	return ssl_is_on() ? strcmp(pgq_certificate_get_presented(), PGQ_KEY_DIR_SERVER_PEM) != 0 :
 		has_file(PGQ_KEY_DIR_SERVER_PEM);
 }
 
@@ -247,7 +319,9 @@ pgq_certificate_is_custom(void)
 bool
 pgq_certificate_is_foreign(void)
 {
-	return strcmp(get_setting("ssl_cert_file"), PGQ_KEY_DIR_SERVER_PEM) != 0 &&
+	const char *presented = pgq_certificate_get_presented();
+
+	return presented[0] != '\0' && strcmp(presented, PGQ_KEY_DIR_SERVER_PEM) != 0 &&
 		has_file(PGQ_KEY_DIR_SERVER_PEM);
 }
 

@@ -17,6 +17,7 @@
 #include "utils/guc.h"
 #include "utils/varlena.h"
 
+#include "base/compat.h"
 #include "base/config_file.h"
 #include "base/files.h"
 #include "base/libpq_backend.h"
@@ -155,6 +156,54 @@ next_value(const ConfigVariable *settings, const char *name)
 	return value[0] != '\0' ? value : NULL;
 }
 
+static bool
+load_certificate(SSL_CTX *context, const char *cert, const char *key, bool has_passphrase)
+{
+	return SSL_CTX_use_certificate_chain_file(context, cert) == 1 &&
+		check_ssl_key_file_permissions(key, false) &&
+		(pgq_ssl_key_needs_passphrase(key) ? has_passphrase :
+		 SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) == 1 &&
+		 SSL_CTX_check_private_key(context) == 1);
+}
+
+/*
+ * Load the certificates that pg_hosts.conf names if it applies, and otherwise those of the
+ * settings.  Returns what is rejected, or NULL.
+ */
+static const char *
+load_certificates(SSL_CTX *context, const ConfigVariable *settings)
+{
+	bool		ours = pgq_certificate_is_default();
+	const char *cert = ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_CERT_FILE;
+	const char *key = ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_KEY_FILE;
+	const char *ca = next_value(settings, "ssl_ca_file");
+
+#ifdef PGQ_HAVE_SNI
+	List	   *lines = NIL;
+
+	if (pgq_config_get_next_start_bool(settings, "ssl_sni", false) &&
+		!pgq_certificate_read_hosts_file(&lines))
+		return "pg_hosts.conf";
+	foreach_ptr(HostsLine, line, lines)
+	{
+		if (!load_certificate(context, line->ssl_cert, line->ssl_key,
+							  line->ssl_passphrase_cmd != NULL) ||
+			(line->ssl_ca != NULL && line->ssl_ca[0] != '\0' &&
+			 SSL_CTX_load_verify_locations(context, line->ssl_ca, NULL) != 1))
+			return "a file that is named in pg_hosts.conf";
+	}
+	if (lines != NIL)
+		return NULL;
+#endif
+	if (!load_certificate(context, pgq_config_get_next_start_string(settings, "ssl_cert_file", cert),
+						  pgq_config_get_next_start_string(settings, "ssl_key_file", key),
+						  has_passphrase_source(settings)))
+		return "the certificate of this server or its key";
+	if (ca != NULL && SSL_CTX_load_verify_locations(context, ca, NULL) != 1)
+		return "the certificate in ssl_ca_file";
+	return NULL;
+}
+
 /*
  * Load the next start's SSL files and settings into a private OpenSSL context.  Returns what is
  * rejected, or NULL.  PostgreSQL's secure_initialize() would run ssl_passphrase_command, which may
@@ -163,22 +212,10 @@ next_value(const ConfigVariable *settings, const char *name)
 static const char *
 load_ssl_settings(SSL_CTX *context, const ConfigVariable *settings)
 {
-	bool		ours = pgq_certificate_is_default();
-	const char *cert = ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_CERT_FILE;
-	const char *key = ours ? PGQ_KEY_DIR_SERVER_PEM : PGQ_DEFAULT_KEY_FILE;
-	const char *value;
+	const char *value = load_certificates(context, settings);
 
-	cert = pgq_config_get_next_start_string(settings, "ssl_cert_file", cert);
-	key = pgq_config_get_next_start_string(settings, "ssl_key_file", key);
-	if (SSL_CTX_use_certificate_chain_file(context, cert) != 1 ||
-		!check_ssl_key_file_permissions(key, false) ||
-		(pgq_ssl_key_needs_passphrase(key) ? !has_passphrase_source(settings) :
-		 SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) != 1 ||
-		 SSL_CTX_check_private_key(context) != 1))
-		return "the certificate of this server or its key";
-	if ((value = next_value(settings, "ssl_ca_file")) &&
-		SSL_CTX_load_verify_locations(context, value, NULL) != 1)
-		return "the certificate in ssl_ca_file";
+	if (value != NULL)
+		return value;
 	if ((value = next_value(settings, "ssl_crl_file")) &&
 		X509_STORE_load_locations(SSL_CTX_get_cert_store(context), value, NULL) != 1)
 		return "ssl_crl_file";
@@ -197,10 +234,7 @@ load_ssl_settings(SSL_CTX *context, const ConfigVariable *settings)
 	return NULL;
 }
 
-/*
- * Check the SSL settings if ssl will be on.  The check is skipped if ssl_sni (PostgreSQL 19) is on,
- * because the files are then named in pg_hosts.conf.
- */
+/* Check the SSL settings if ssl will be on. */
 static bool
 check_ssl_files(const ConfigVariable *settings, char *problem)
 {
@@ -209,7 +243,6 @@ check_ssl_files(const ConfigVariable *settings, char *problem)
 
 	if (!pgq_config_get_next_start_bool(settings, "ssl",
 										pgq_file_is_visible(PGQ_KEY_DIR_SERVER_PEM)) ||
-		pgq_config_get_next_start_bool(settings, "ssl_sni", false) ||
 		(context = SSL_CTX_new(TLS_method())) == NULL)
 		return true;
 	rejected = load_ssl_settings(context, settings);
@@ -218,10 +251,27 @@ check_ssl_files(const ConfigVariable *settings, char *problem)
 	return rejected == NULL || pgq_because(problem, "ssl is on, and %s cannot be used", rejected);
 }
 
+/* Reject a change that turns ssl_sni on, if the other members could then no longer connect. */
+static bool
+check_sni_admits_members(const ConfigVariable *changes, char *problem)
+{
+#ifdef PGQ_HAVE_SNI
+	List	   *lines;
+
+	if (changes != NULL && pgq_config_get_next_start_bool(changes, "ssl_sni", false) &&
+		pgq_certificate_read_hosts_file(&lines) && lines != NIL &&
+		pgq_certificate_select_for_members(lines)[0] == '\0')
+		return pgq_because(problem, "pg_hosts.conf has no line for the members, such as \"* %s %s\"",
+						   PGQ_KEY_DIR_SERVER_PEM, PGQ_KEY_DIR_SERVER_PEM);
+#endif
+	return true;
+}
+
 /* Check the libraries and SSL files.  See pgq_preflight_check_setting_values(). */
 bool
 pgq_preflight_check_libs_and_ssl(const ConfigVariable *settings, const ConfigVariable *changes,
 								 char *problem)
 {
-	return check_libraries(settings, changes, problem) && check_ssl_files(settings, problem);
+	return check_libraries(settings, changes, problem) && check_ssl_files(settings, problem) &&
+		check_sni_admits_members(changes, problem);
 }
