@@ -24,7 +24,7 @@ sub answers
 {
 	my ($node, $sql, $expected, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return is_eventually(sub { ($cluster->try_psql($node, $sql))[1] }, $expected, $name);
+	return is_eventually(sub { $cluster->ask($node, $sql) }, $expected, $name);
 }
 
 # ---- subscriptions in both directions -----------------------------------------------------------
@@ -99,7 +99,7 @@ my %waiting = map { $_->name => $cluster->session($_) } $n1, $n3;
 $_->send("WAIT FOR LSN '$ahead' WITH (NO_THROW)") for values %waiting;
 answers($_, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'WaitForWalReplay'}, 1, 'a session waits')
   for $n1, $n3;
-my $leader = $cluster->fail_over;
+my $leader = $cluster->fail_over($n2);
 my $standby = $leader == $n1 ? $n3 : $n1;
 ok($waiting{ $leader->name }->finished(60), 'the promotion ends the wait');
 like($waiting{ $leader->name }->{answer}, qr/not in recovery/, '... and reports no success');
