@@ -193,6 +193,7 @@ patroni_allows_join(const char *directory)
 			   "Stop it first: systemctl disable --now patroni", pid);
 }
 
+/* Return true if Patroni has generated this configuration file. */
 bool
 patroni_has_written(const char *config_file)
 {

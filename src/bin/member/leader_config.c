@@ -743,7 +743,8 @@ leader_config_find_differences_as_leader(const Clone *clone, Settings *differing
 	{
 		const char *name = i < here->count ? here->names[i] : leader.files.names[i - here->count];
 
-		if (!pgq_setting_is(name, JOIN_IDENTITY | JOIN_HOST | JOIN_PATH | JOIN_SHARED | UPGRADE_FILE) &&
+		if (!pgq_setting_is(name,
+							JOIN_IDENTITY | JOIN_HOST | JOIN_PATH | JOIN_SHARED | UPGRADE_FILE) &&
 			!matches("quorum.*|" STANDBY_SETTINGS, name) && settings_get(altered, name) == NULL &&
 			settings_get(&clone->extra, name) == NULL &&
 			settings_get(&leader.cluster_wide, name) == NULL &&
