@@ -66,8 +66,6 @@ verify_lease_held(const AssertedLease *lease, bool at_commit)
 void
 pgq_app_lease_recheck_asserted_at_commit(XactEvent event)
 {
-	ListCell   *cell;
-
 	if (event == XACT_EVENT_ABORT)
 		pgq_app_lease_queue_leave();	/* in case quorum.acquire() was interrupted while waiting */
 	if (asserted_leases == NIL)
@@ -75,8 +73,8 @@ pgq_app_lease_recheck_asserted_at_commit(XactEvent event)
 	switch (event)
 	{
 		case XACT_EVENT_PRE_COMMIT:
-			foreach(cell, asserted_leases)
-				verify_lease_held(lfirst(cell), true);
+			foreach_ptr(AssertedLease, lease, asserted_leases)
+				verify_lease_held(lease, true);
 			break;
 
 			/*
@@ -106,29 +104,24 @@ pgq_app_lease_recheck_asserted_at_commit(XactEvent event)
 static void
 remember_asserted_lease(const AssertedLease *lease)
 {
-	MemoryContext memory = MemoryContextSwitchTo(TopTransactionContext);
+	MemoryContext memory;
 	AssertedLease *copy;
-	ListCell   *cell;
 
-	foreach(cell, asserted_leases)
+	foreach_ptr(const AssertedLease, known, asserted_leases)
 	{
-		AssertedLease *known = lfirst(cell);
-
 		if (known->token == lease->token && strcmp(known->name, lease->name) == 0)
-			break;
+			return;
 	}
-	if (cell == NULL)
-	{
-		if (list_length(asserted_leases) >= ASSERTED_MAX)
-			ereport(ERROR,
-					(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
-					 errmsg("a transaction can check at most %d application locks with "
-							"quorum.assert_lease()", ASSERTED_MAX)));
-		copy = palloc(sizeof(AssertedLease));
-		copy->name = pstrdup(lease->name);
-		copy->token = lease->token;
-		asserted_leases = lappend(asserted_leases, copy);
-	}
+	if (list_length(asserted_leases) >= ASSERTED_MAX)
+		ereport(ERROR,
+				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
+				 errmsg("a transaction can check at most %d application locks with "
+						"quorum.assert_lease()", ASSERTED_MAX)));
+	memory = MemoryContextSwitchTo(TopTransactionContext);
+	copy = palloc(sizeof(AssertedLease));
+	copy->name = pstrdup(lease->name);
+	copy->token = lease->token;
+	asserted_leases = lappend(asserted_leases, copy);
 	MemoryContextSwitchTo(memory);
 }
 

@@ -219,14 +219,11 @@ hash_visible_schemas(Oid schema)
 	const char *schema_name = get_namespace_name(schema);
 	uint32		hash = schema_name != NULL ? string_hash(schema_name, NAMEDATALEN) : 0;
 	List	   *names;
-	ListCell   *cell;
 
 	hash = hash_combine(hash, hash_schema_access(schema_name));
 	(void) SplitIdentifierString(pstrdup(namespace_search_path), ',', &names);
-	foreach(cell, names)
+	foreach_ptr(const char, name, names)
 	{
-		const char *name = lfirst(cell);
-
 		if (strcmp(name, "$user") == 0)
 			name = GetUserNameFromId(GetUserId(), true);
 		hash = hash_combine(hash, hash_schema_access(name));

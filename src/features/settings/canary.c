@@ -349,13 +349,10 @@ static char *
 serialize_testable_items(const List *all, bool with_secrets)
 {
 	StringInfoData text;
-	ListCell   *cell;
 
 	initStringInfo(&text);
-	foreach(cell, all)
+	foreach_ptr(const PgqBroadcastItem, item, all)
 	{
-		const PgqBroadcastItem *item = lfirst(cell);
-
 		if (needs_canary_test(item, with_secrets))
 			pgq_broadcast_append_item(&text, item);
 	}

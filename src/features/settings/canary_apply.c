@@ -59,11 +59,9 @@ static void
 append_previous_values(StringInfo buf, const List *changes)
 {
 	const ConfigVariable *file = pgq_config_read_auto_file();
-	ListCell   *cell;
 
-	foreach(cell, changes)
+	foreach_ptr(const PgqBroadcastItem, change, changes)
 	{
-		const PgqBroadcastItem *change = lfirst(cell);
 		const char *file_value = pgq_config_find_value(file, change->name);
 		PgqBroadcastItem before = {"", change->name, file_value != NULL ? "" : VERSION_ABSENT,
 								   file_value != NULL ? file_value : ""};
@@ -85,15 +83,12 @@ pgq_canary_revert_tested_config(void)
 	List	   *before = text != NULL ? pgq_broadcast_parse_items(text) : NIL;
 	List	   *changes = NIL;
 	const char *old_secrets = NULL;
-	ListCell   *cell;
 
 	Assert(!IsUnderPostmaster || LWLockHeldByMeInMode(AutoFileLock, LW_EXCLUSIVE));
 	if (text == NULL)
 		return;
-	foreach(cell, before)
+	foreach_ptr(PgqBroadcastItem, setting, before)
 	{
-		PgqBroadcastItem *setting = lfirst(cell);
-
 		if (strcmp(setting->version, VERSION_ABSENT) == 0)
 			setting->value = NULL;
 		if (strcmp(setting->name, PGQ_ITEM_SECRETS) == 0)

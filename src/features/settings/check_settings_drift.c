@@ -114,22 +114,15 @@ pgq_settings_check_drift(PgqReportFinding found, const QuorumView *view)
 	List	   *all = pgq_broadcast_last_items();
 	ConfigVariable *files = pgq_config_read_files();
 	const char *missing_marker = pgq_hba_file_missing_marker();
-	ListCell   *cell;
 
-	foreach(cell, pgq_settings_for_member(all, pgq_node_name))
-	{
-		const PgqBroadcastItem *common = lfirst(cell);
-
+	foreach_ptr(const PgqBroadcastItem, common, pgq_settings_for_member(all, pgq_node_name))
 		report_setting_drift(found, common, pgq_config_find_value(files, common->name));
-	}
 	if (missing_marker != NULL)
 		found("warning", psprintf("The missing line is \"%s\".", missing_marker),
 			  "Add that line again. It is one of the two comment lines that enclose the cluster-wide rules.",
 			  "pg_hba.conf lacks a marker line of the cluster-wide access rules");
-	foreach(cell, missing_marker == NULL ? all : NIL)
+	foreach_ptr(const PgqBroadcastItem, rule, missing_marker == NULL ? all : NIL)
 	{
-		const PgqBroadcastItem *rule = lfirst(cell);
-
 		if (strcmp(rule->name, PGQ_ITEM_HBA_RULE) == 0 && !pgq_hba_file_has_rule(rule->value))
 			found("warning", rule->value,
 				  psprintf("To write the rule to the file again, run: pg_quorum hba -D %s add %s", DataDir, shell_quote_assignment("", rule->value)),

@@ -72,19 +72,17 @@ static const char *
 expanded_line(const TokenizedAuthLine *line)
 {
 	StringInfoData text;
-	ListCell   *field;
-	ListCell   *token;
 
 	if (!pgq_hba_has_file_reference(line->raw_line))
 		return line->raw_line;
 	initStringInfo(&text);
-	foreach(field, line->fields)
+	foreach_ptr(const List, field, line->fields)
 	{
-		foreach(token, (List *) lfirst(field))
+		foreach_ptr(const AuthToken, token, field)
 		{
 			if (text.len > 0)
 				appendStringInfoChar(&text, foreach_current_index(token) > 0 ? ',' : ' ');
-			append_token(&text, lfirst(token));
+			append_token(&text, token);
 		}
 	}
 	return text.data;
@@ -100,7 +98,6 @@ emit_auth_lines(FunctionCallInfo fcinfo, const char *path, char *text, bool is_h
 	FILE	   *file = pgq_hba_open(path);
 	FILE	   *stream;
 	List	   *lines = NIL;
-	ListCell   *cell;
 
 	if (file == NULL)
 		return;
@@ -110,9 +107,8 @@ emit_auth_lines(FunctionCallInfo fcinfo, const char *path, char *text, bool is_h
 		ereport(ERROR, (errcode(ERRCODE_OUT_OF_MEMORY), errmsg("out of memory")));
 	pgq_hba_read(path, stream, &lines);
 	(void) fclose(stream);
-	foreach(cell, lines)
+	foreach_ptr(TokenizedAuthLine, line, lines)
 	{
-		TokenizedAuthLine *line = lfirst(cell);
 		bool		leaves_directory = strstr(line->raw_line, "@/") || strstr(line->raw_line, "@..");
 
 		if (strcmp(file_of_line(line, path), path) != 0)

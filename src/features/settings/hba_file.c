@@ -193,13 +193,10 @@ static char *
 join_rules(const List *settings)
 {
 	StringInfoData text;
-	ListCell   *cell;
 
 	initStringInfo(&text);
-	foreach(cell, settings)
+	foreach_ptr(const PgqBroadcastItem, setting, settings)
 	{
-		const PgqBroadcastItem *setting = lfirst(cell);
-
 		if (strcmp(setting->name, PGQ_ITEM_HBA_RULE) == 0)
 			appendStringInfo(&text, "%s\n", setting->value);
 	}

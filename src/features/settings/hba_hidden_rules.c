@@ -110,18 +110,16 @@ compare_names(const List *earlier, const List *later, bool databases)
 {
 	bool		all = true;
 	bool		some = false;
-	ListCell   *wanted;
 
-	foreach(wanted, later)
+	foreach_ptr(const AuthToken, wanted, later)
 	{
 		bool		included = false;
-		ListCell   *given;
 
-		foreach(given, earlier)
+		foreach_ptr(const AuthToken, given, earlier)
 		{
-			included |= token_includes(lfirst(given), lfirst(wanted), databases);
-			some |= token_may_match(lfirst(given), lfirst(wanted), databases) ||
-				token_may_match(lfirst(wanted), lfirst(given), databases);
+			included |= token_includes(given, wanted, databases);
+			some |= token_may_match(given, wanted, databases) ||
+				token_may_match(wanted, given, databases);
 		}
 		all &= included;
 	}
@@ -210,12 +208,10 @@ static const HbaLine *
 find_hiding_line(const List *earlier, const HbaLine *rule, bool *completely)
 {
 	const HbaLine *found = NULL;
-	ListCell   *cell;
 
 	*completely = false;
-	foreach(cell, earlier)
+	foreach_ptr(const HbaLine, line, earlier)
 	{
-		const HbaLine *line = lfirst(cell);
 		Coverage	coverage = compare_lines(line, rule);
 
 		*completely = coverage == COVERS_ALL;
@@ -235,16 +231,14 @@ pgq_hba_parse_file(const char *path)
 	FILE	   *file = pgq_hba_open(path);
 	List	   *tokenized = NIL;
 	List	   *lines = NIL;
-	ListCell   *cell;
 
 	if (file == NULL)
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not open file \"%s\": %m", path)));
 	pgq_hba_read(path, file, &tokenized);
-	foreach(cell, tokenized)
+	foreach_ptr(TokenizedAuthLine, tokens, tokenized)
 	{
-		TokenizedAuthLine *tokens = lfirst(cell);
 		HbaLine    *line = tokens->err_msg == NULL ? parse_hba_line(tokens, DEBUG3) : NULL;
 
 		if (line != NULL)
@@ -305,18 +299,15 @@ is_exception(const HbaLine *line, const HbaLine *rule, const char *rules, const 
 void
 pgq_hba_require_reject_rules_in_force(const List *lines, const char *rules, const List *added)
 {
-	ListCell   *cell;
-
-	foreach(cell, lines)
+	foreach_ptr(const HbaLine, rule, lines)
 	{
-		const HbaLine *rule = lfirst(cell);
 		Coverage	tolerated;
 
 		if (rule->auth_method != uaReject || !list_member(added, makeString(rule->rawline)))
 			continue;
-		tolerated = rejects_all_others(lines, foreach_current_index(cell)) ?
+		tolerated = rejects_all_others(lines, foreach_current_index(rule)) ?
 			COVERS_SOME : COVERS_NONE;
-		for (int i = 0; i < foreach_current_index(cell); i++)
+		for (int i = 0; i < foreach_current_index(rule); i++)
 		{
 			const HbaLine *line = list_nth(lines, i);
 			Coverage	coverage = compare_lines(line, rule);
@@ -352,19 +343,17 @@ pgq_get_hidden_hba_rules(PG_FUNCTION_ARGS)
 	const ReturnSetInfo *result = (const ReturnSetInfo *) fcinfo->resultinfo;
 	List	   *lines;
 	List	   *earlier = NIL;
-	ListCell   *cell;
 
 	pgq_require_superuser_or_replication(PGQ_TEST_CONFIGURATION);
 	InitMaterializedSRF(fcinfo, 0);
 	lines = pgq_hba_parse_file(HbaFileName);
-	foreach(cell, lines)
+	foreach_ptr(HbaLine, rule, lines)
 	{
-		HbaLine    *rule = lfirst(cell);
 		bool		completely;
 		const HbaLine *hiding = find_hiding_line(earlier, rule, &completely);
 
 		if (hiding != NULL && pgq_hba_file_has_rule(rule->rawline) &&
-			(completely || !rejects_all_others(lines, foreach_current_index(cell))))
+			(completely || !rejects_all_others(lines, foreach_current_index(rule))))
 		{
 			Datum		values[] = {CStringGetTextDatum(rule->rawline),
 			pgq_valid_text_datum(hiding->rawline), BoolGetDatum(completely)};

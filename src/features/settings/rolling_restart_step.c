@@ -129,12 +129,8 @@ pgq_rolling_restart_load_initial_status(const List *all)
 static const PgqBroadcastItem *
 find_restart_step(const List *all, const char *member)
 {
-	ListCell   *cell;
-
-	foreach(cell, all)
+	foreach_ptr(const PgqBroadcastItem, item, all)
 	{
-		const PgqBroadcastItem *item = lfirst(cell);
-
 		if (strcmp(item->name, PGQ_ITEM_RESTART_STEP) == 0 && strcmp(item->member, member) == 0)
 			return item;
 	}

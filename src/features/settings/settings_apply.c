@@ -177,12 +177,8 @@ pgq_settings_for_member(const List *all, const char *member)
 
 	for (int i = 0; i < (int) lengthof(scopes); i++)
 	{
-		ListCell   *cell;
-
-		foreach(cell, all)
+		foreach_ptr(PgqBroadcastItem, setting, all)
 		{
-			PgqBroadcastItem *setting = lfirst(cell);
-
 			if (strcmp(setting->member, scopes[i]) == 0 &&
 				is_setting(setting->name) &&
 				pgq_broadcast_find_item(found, setting->name) == NULL)
@@ -208,16 +204,15 @@ read_applied_items(const char *prev_payload, const char *source)
 	char	   *text = pgq_text_file_read(APPLIED_SETTINGS_FILE);
 	const ConfigVariable *file;
 	List	   *written = NIL;
-	ListCell   *cell;
 
 	if (text != NULL)
 		return pgq_broadcast_parse_items(text);
 	if (prev_payload == NULL)
 		return NIL;
 	file = pgq_config_read_auto_file();
-	foreach(cell, pgq_settings_for_member(pgq_broadcast_parse_items(pstrdup(prev_payload)), source))
+	foreach_ptr(PgqBroadcastItem, setting,
+				pgq_settings_for_member(pgq_broadcast_parse_items(pstrdup(prev_payload)), source))
 	{
-		PgqBroadcastItem *setting = lfirst(cell);
 		const char *file_value = pgq_config_find_value(file, setting->name);
 
 		if (file_value != NULL && strcmp(file_value, setting->value) == 0)
@@ -305,7 +300,6 @@ apply_valid_settings(ApplyState work)
 	const List *changes;
 	List	   *refused = NIL;
 	List	   *written = NIL;
-	ListCell   *cell;
 
 	if (!run_task_or_warn(compute_setting_changes, &work))
 		return work.written;
@@ -318,23 +312,19 @@ apply_valid_settings(ApplyState work)
 	work.retry_singly = false;
 	if (!run_task_or_warn(validate_current_config, &work))
 		return work.written;
-	foreach(cell, changes)
+	foreach_ptr(PgqBroadcastItem, change, changes)
 	{
-		work.changes = list_make1(lfirst(cell));
+		work.changes = list_make1(change);
 		if (!run_task_or_warn(apply_setting_changes, &work))
-			refused = lappend(refused, lfirst(cell));
+			refused = lappend(refused, change);
 	}
-	foreach(cell, work.wanted)
+	foreach_ptr(PgqBroadcastItem, setting, work.wanted)
 	{
-		PgqBroadcastItem *setting = lfirst(cell);
-
 		if (pgq_broadcast_find_item(refused, setting->name) == NULL)
 			written = lappend(written, setting);
 	}
-	foreach(cell, work.written)
+	foreach_ptr(PgqBroadcastItem, setting, work.written)
 	{
-		PgqBroadcastItem *setting = lfirst(cell);
-
 		if (pgq_broadcast_find_item(refused, setting->name) != NULL)
 			written = lappend(written, setting);
 	}
@@ -405,14 +395,13 @@ pgq_settings_compute_auto_conf_changes(const List *all, List **written)
 	const char *member = GetConfigOption("quorum.node_name", false, false);
 	const ConfigVariable *file = pgq_config_read_auto_file();
 	List	   *changes;
-	ListCell   *cell;
 
 	*written = read_applied_items(NULL, NULL);
 	changes = diff_settings(pgq_settings_for_member(all, member), *written, file);
-	foreach(cell, diff_settings(pgq_settings_for_member(pgq_broadcast_last_items(), member),
-								*written, file))
+	foreach_ptr(const PgqBroadcastItem, refused,
+				diff_settings(pgq_settings_for_member(pgq_broadcast_last_items(), member),
+							  *written, file))
 	{
-		const PgqBroadcastItem *refused = lfirst(cell);
 		const PgqBroadcastItem *change = pgq_broadcast_find_item(changes, refused->name);
 
 		if (change != NULL && strcmp(change->version, refused->version) == 0 &&
@@ -461,20 +450,17 @@ static List *
 diff_settings(const List *wanted, const List *written, const ConfigVariable *file)
 {
 	List	   *changes = NIL;
-	ListCell   *cell;
 
-	foreach(cell, wanted)
+	foreach_ptr(PgqBroadcastItem, setting, wanted)
 	{
-		PgqBroadcastItem *setting = lfirst(cell);
 		const PgqBroadcastItem *before = pgq_broadcast_find_item(written, setting->name);
 
 		if (before == NULL || strcmp(before->value, setting->value) != 0 ||
 			strcmp(before->version, setting->version) != 0)
 			changes = lappend(changes, setting);
 	}
-	foreach(cell, written)
+	foreach_ptr(const PgqBroadcastItem, before, written)
 	{
-		const PgqBroadcastItem *before = lfirst(cell);
 		const char *file_value = pgq_config_find_value(file, before->name);
 		PgqBroadcastItem *removal;
 
@@ -496,13 +482,8 @@ void
 pgq_settings_write_auto_conf(const List *changes)
 {
 	ConfigVariable *first = NULL;
-	ListCell   *cell;
 
-	foreach(cell, changes)
-	{
-		const PgqBroadcastItem *setting = lfirst(cell);
-
+	foreach_ptr(const PgqBroadcastItem, setting, changes)
 		first = pgq_config_prepend(setting->name, setting->value, first);
-	}
 	pgq_config_update_auto_file(first);
 }

@@ -43,12 +43,9 @@ pgq_settings_require_startable_with_changes(const List *changes)
 {
 	ConfigVariable *first = NULL;
 	char		problem[QUORUM_REASON_SIZE];
-	ListCell   *cell;
 
-	foreach(cell, changes)
+	foreach_ptr(const PgqBroadcastItem, setting, changes)
 	{
-		const PgqBroadcastItem *setting = lfirst(cell);
-
 		if (setting->value != NULL)
 			validate_setting_value(setting);
 		first = pgq_config_prepend(setting->name, setting->value, first);
@@ -86,7 +83,6 @@ pgq_settings_exit_if_declaration_trial(void)
 	const char *libraries;
 	List	   *names = NIL;
 	List	   *changes = NIL;
-	ListCell   *cell;
 
 	if (list == NULL)
 		return;
@@ -96,11 +92,11 @@ pgq_settings_exit_if_declaration_trial(void)
 	pgq_config_note_command_line("shared_preload_libraries", libraries != NULL ? libraries : "");
 	pgq_certificate_files_init();
 	(void) SplitIdentifierString(pstrdup(list), ',', &names);
-	foreach(cell, names)
+	foreach_ptr(char, name, names)
 	{
 		PgqBroadcastItem *setting = palloc0(sizeof(PgqBroadcastItem));
 
-		setting->name = lfirst(cell);
+		setting->name = name;
 		setting->value = pgq_config_find_value(pgq_config_read_auto_file(), setting->name);
 		if (setting->value != NULL)
 			pgq_settings_require_known(setting->name);

@@ -41,6 +41,15 @@
 #define pgq_create_wait_event_set(nevents) CreateWaitEventSet(TopMemoryContext, (nevents))
 #endif
 
+/* Declare "type *var", and set it to each element of a list.  PostgreSQL has this since 17. */
+#ifndef foreach_ptr
+#define foreach_ptr(type, var, list) \
+	for (type *var = NULL, **var##__once = &var; var##__once != NULL; var##__once = NULL) \
+		for (ForEachState var##__state = {(list), 0}; \
+			 var##__state.i < list_length(var##__state.l) && \
+			 (var = list_nth(var##__state.l, var##__state.i), true); var##__state.i++)
+#endif
+
 /*
  * PostgreSQL 15 declares the callback of a tree walker with an empty parameter list, which in C23
  * means that it has no parameters.  Later versions have such macros themselves.

@@ -101,7 +101,6 @@ fetch_toasted_value(const char *stored, Snapshot snapshot)
 	Size		size;
 	Size		fetched = 0;
 	List	   *chunks;
-	ListCell   *cell;
 
 	VARATT_EXTERNAL_GET_POINTER(pointer, stored);
 	size = VARATT_EXTERNAL_GET_EXTSIZE(pointer);
@@ -114,9 +113,8 @@ fetch_toasted_value(const char *stored, Snapshot snapshot)
 		SET_VARSIZE(value, VARHDRSZ + size);
 	chunks = scan_shared_catalog(pointer.va_toastrelid, snapshot, is_chunk_of_value,
 								 &pointer.va_valueid);
-	foreach(cell, chunks)
+	foreach_ptr(RawRow, chunk, chunks)
 	{
-		RawRow	   *chunk = lfirst(cell);
 		Size		offset = (Size) chunk->key[1] * TOAST_MAX_CHUNK_SIZE;
 		Size		length = VARSIZE_ANY_EXHDR(chunk->value);
 
@@ -151,14 +149,12 @@ pgq_role_settings_scan(Oid role, Oid database, PgqRoleSettingCallback callback, 
 	const uint32 wanted[] = {database, role};
 	Snapshot	snapshot;
 	List	   *rows;
-	ListCell   *cell;
 
 	LockRelationOid(DbRoleSettingRelationId, AccessShareLock);
 	snapshot = RegisterSnapshot(GetCatalogSnapshot(DbRoleSettingRelationId));
 	rows = scan_shared_catalog(DbRoleSettingRelationId, snapshot, applies_to_login, wanted);
-	foreach(cell, rows)
+	foreach_ptr(RawRow, row, rows)
 	{
-		RawRow	   *row = lfirst(cell);
 		Datum		array = VARATT_IS_EXTERNAL_ONDISK(row->value) ?
 			PointerGetDatum(fetch_toasted_value(row->value, snapshot)) :
 			PointerGetDatum(row->value);

@@ -99,12 +99,9 @@ static void
 sync_directories(const KeptFiles *kept)
 {
 	const char *synced = "";
-	ListCell   *cell;
 
-	foreach(cell, kept->files)
+	foreach_ptr(const KeptFile, file, kept->files)
 	{
-		const KeptFile *file = lfirst(cell);
-
 		if (strcmp(file->directory, synced) != 0)
 			fsync_fname(file->directory, true);
 		synced = file->directory;
@@ -116,14 +113,11 @@ static void
 remove_links(void)
 {
 	KeptFiles	kept;
-	ListCell   *cell;
 
 	if (!read_list(&kept))
 		return;
-	foreach(cell, kept.files)
+	foreach_ptr(const KeptFile, file, kept.files)
 	{
-		const KeptFile *file = lfirst(cell);
-
 		if (unlink(file->link) != 0 && errno != ENOENT)
 			(void) pgq_file_complain("remove file", file->link);
 	}
@@ -196,7 +190,6 @@ make_links(const ControlFileData *control)
 	StringInfoData text;
 	int			head_length;
 	KeptFiles	kept;
-	ListCell   *cell;
 
 	initStringInfo(&text);
 	appendStringInfo(&text, HEAD_FORMAT, (unsigned long long) control->checkPoint,
@@ -214,10 +207,8 @@ make_links(const ControlFileData *control)
 	if (!pgq_file_try_replace(LIST_FILE, text.data, text.len) || !read_list(&kept) ||
 		kept.checkpoint != control->checkPoint)
 		pgq_file_fail("write file", LIST_FILE);
-	foreach(cell, kept.files)
+	foreach_ptr(const KeptFile, file, kept.files)
 	{
-		const KeptFile *file = lfirst(cell);
-
 		if ((unlink(file->link) != 0 && errno != ENOENT) || link(file->path, file->link) != 0)
 			pgq_file_fail("link file", file->path);
 	}
@@ -286,12 +277,11 @@ static void
 forget_replaced_files(const KeptFiles *kept)
 {
 	SMgrRelation *relations = palloc(sizeof(SMgrRelation) * list_length(kept->files));
-	ListCell   *cell;
 
 	WaitForProcSignalBarrier(EmitProcSignalBarrier(PROCSIGNAL_BARRIER_SMGRRELEASE));
-	foreach(cell, kept->files)
-		relations[foreach_current_index(cell)] =
-			pgq_smgropen_permanent(((KeptFile *) lfirst(cell))->locator);
+	foreach_ptr(const KeptFile, file, kept->files)
+		relations[foreach_current_index(file)] =
+			pgq_smgropen_permanent(file->locator);
 	DropRelationsAllBuffers(relations, list_length(kept->files));
 }
 
@@ -304,19 +294,16 @@ pgq_unlogged_restore(void)
 {
 	KeptFiles	kept;
 	bool		is_complete;
-	ListCell   *cell;
 
 	if (is_outdated || !read_list(&kept))
 		return;
 	is_complete = kept.checkpoint == GetRedoRecPtr() && kept.files != NIL;
-	foreach(cell, kept.files)
-		is_complete = is_complete && pgq_file_exists(((KeptFile *) lfirst(cell))->link);
+	foreach_ptr(const KeptFile, file, kept.files)
+		is_complete = is_complete && pgq_file_exists(file->link);
 	if (is_complete && continue_fake_lsns(kept.fake_lsn))
 	{
-		foreach(cell, kept.files)
+		foreach_ptr(const KeptFile, file, kept.files)
 		{
-			const KeptFile *file = lfirst(cell);
-
 			if (rename(file->link, file->path) != 0)
 				pgq_file_fail("rename file", file->link);
 		}

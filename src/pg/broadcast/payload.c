@@ -10,6 +10,7 @@
 #include "lib/stringinfo.h"
 
 #include "broadcast.h"
+#include "base/compat.h"
 
 /*
  * Return true if no field of the item contains a character that would end the field or the line.
@@ -69,12 +70,8 @@ pgq_broadcast_parse_items(char *payload)
 const PgqBroadcastItem *
 pgq_broadcast_find_item(const List *items, const char *name)
 {
-	ListCell   *cell;
-
-	foreach(cell, items)
+	foreach_ptr(const PgqBroadcastItem, item, items)
 	{
-		const PgqBroadcastItem *item = lfirst(cell);
-
 		if (strcmp(item->name, name) == 0)
 			return item;
 	}

@@ -187,9 +187,8 @@ inspect_dictionary(HeapTuple row, TupleDesc descriptor)
 	Datum		text = fastgetattr(row, Anum_pg_ts_dict_dictinitoption, descriptor, &null);
 	List	   *options = null ? NIL : deserialize_deflist(text);
 
-	for (int i = 0; i < list_length(options); i++)
+	foreach_ptr(DefElem, option, options)
 	{
-		DefElem    *option = list_nth(options, i);
 		const char *extension = dictionary_file_extension(dictionary->dicttemplate,
 														  option->defname);
 

@@ -353,10 +353,8 @@ fetch_databases(void)
 static const Database *
 find_database(const List *databases, Oid oid)
 {
-	for (int i = 0; i < list_length(databases); i++)
+	foreach_ptr(const Database, database, databases)
 	{
-		const Database *database = list_nth(databases, i);
-
 		if (database->oid == oid)
 			return database;
 	}
@@ -423,10 +421,8 @@ inspect_preload_libraries(void)
 
 		if (settings[i] == NULL || !SplitDirectoriesString(pstrdup(settings[i]), ',', &names))
 			continue;
-		for (int j = 0; j < list_length(names); j++)
+		foreach_ptr(const char, name, names)
 		{
-			const char *name = list_nth(names, j);
-
 			if (settings[i] == local_preload_libraries_string && first_dir_separator(name) == NULL)
 				name = psprintf("$libdir/plugins/%s", name);
 			if (pgq_library_exists(name, Dynamic_library_path))
@@ -599,10 +595,8 @@ pgq_inspection_main(Datum arg)
 	inspect_preload_libraries();
 	databases = fetch_databases();
 	suspects = collect_suspects(databases);
-	for (int i = 0; i < list_length(databases); i++)
+	foreach_ptr(const Database, database, databases)
 	{
-		const Database *database = list_nth(databases, i);
-
 		memset(&shared->recheck, 0, sizeof(shared->recheck));
 		if (!is_full && !list_member_oid(suspects, database->oid))
 			recheck_libraries(database);

@@ -189,15 +189,14 @@ test_role_setting(const char *name, const char *value, GucSource source, void *a
 	};
 	RoleSettingsTest *test = arg;
 	List	   *libraries = NIL;
-	ListCell   *cell;
 
 	test->has_library_path |= pg_strcasecmp(name, "dynamic_library_path") == 0;
 	if (pg_strcasecmp(name, "session_preload_libraries") == 0)
 		(void) SplitDirectoriesString(pstrdup(value), ',', &libraries);
-	foreach(cell, libraries)
+	foreach_ptr(char, library, libraries)
 	{
-		if (!pgq_library_exists(lfirst(cell), Dynamic_library_path))
-			test->missing_library = lfirst(cell);
+		if (!pgq_library_exists(library, Dynamic_library_path))
+			test->missing_library = library;
 	}
 	if (strncmp(name, "lc_", 3) == 0 && strchr(value, '/') != NULL)
 		return;

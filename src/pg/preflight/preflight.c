@@ -397,17 +397,14 @@ pgq_preflight_check_hba(const char *path, char *problem)
 {
 	FILE	   *file = pgq_hba_open(path);
 	List	   *lines = NIL;
-	ListCell   *cell;
 	char		reason[QUORUM_REASON_SIZE] = "";
 
 	if (file != NULL)
 		pgq_hba_read(path, file, &lines);
 	if (lines == NIL)
 		snprintf(reason, sizeof(reason), "%s is empty, or cannot be read", base_name(HbaFileName));
-	foreach(cell, lines)
+	foreach_ptr(TokenizedAuthLine, line, lines)
 	{
-		TokenizedAuthLine *line = lfirst(cell);
-
 		if (line->err_msg == NULL && parse_hba_line(line, LOG) != NULL)
 			continue;
 		snprintf(reason, sizeof(reason), "line %d of %s: %s", line->line_num, base_name(HbaFileName),

@@ -156,17 +156,14 @@ check_unix_sockets(const ConfigVariable *settings, const ConfigVariable *changes
 	const char *group = pgq_config_get_next_start_string(settings, "unix_socket_group", "");
 	int			mode = pgq_config_get_next_start_int(settings, "unix_socket_permissions", 0777);
 	List	   *directories = NIL;
-	ListCell   *cell;
 
 	/* This catches 777 written without the leading 0, which is read as decimal. */
 	if ((mode & S_IWUSR) == 0 && pgq_config_list_has(changes, "unix_socket_permissions"))
 		return pgq_because(problem, "unix_socket_permissions is %04o, which would reject all local clients",
 						   (unsigned) mode);
 	(void) SplitDirectoriesString(directory_list, ',', &directories);
-	foreach(cell, directories)
+	foreach_ptr(const char, directory, directories)
 	{
-		const char *directory = lfirst(cell);
-
 		if (directory[0] == '@')
 			continue;
 		if (access(directory, W_OK | X_OK) != 0)
@@ -237,17 +234,14 @@ pgq_find_missing_listen_address(const char *listen_addresses, const char *own_ad
 	char	   *list = pstrdup(listen_addresses);
 	char	   *missing = NULL;
 	List	   *addresses = NIL;
-	ListCell   *cell;
 	char		own[QUORUM_HOST_SIZE] = "";
 	uint16		port;
 	bool		any_local = false;
 
 	(void) pgq_guc_split_address(own_address, own, &port);
 	(void) SplitGUCList(list, ',', &addresses);	/* same parsing as in PostmasterMain() */
-	foreach(cell, addresses)
+	foreach_ptr(const char, address, addresses)
 	{
-		const char *address = lfirst(cell);
-
 		if (pgq_is_local_address(address, resolve_names))
 			any_local = true;
 		else if (missing == NULL || pg_strcasecmp(address, own) == 0)

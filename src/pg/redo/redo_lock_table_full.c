@@ -158,12 +158,8 @@ pgq_redo_locks_resume_queries(TransactionId oldest_running)
 bool
 pgq_redo_reads_user_table(List *range_table)
 {
-	ListCell   *cell;
-
-	foreach(cell, range_table)
+	foreach_ptr(const RangeTblEntry, entry, range_table)
 	{
-		const RangeTblEntry *entry = lfirst(cell);
-
 		if (entry->rtekind == RTE_RELATION && entry->relid >= FirstNormalObjectId &&
 			entry->relkind != RELKIND_VIEW)
 			return true;

@@ -95,11 +95,9 @@ get_slot_names(void)
 static bool
 contains_name(const List *names, const char *name)
 {
-	ListCell   *cell;
-
-	foreach(cell, names)
+	foreach_ptr(const char, listed, names)
 	{
-		if (strcmp(lfirst(cell), name) == 0)
+		if (strcmp(listed, name) == 0)
 			return true;
 	}
 	return false;
@@ -139,19 +137,18 @@ publish_list(const List *present, const List *lost, const List *ended)
 {
 	StringInfoData text;
 	NameData	first_lost;
-	ListCell   *cell;
 
 	Assert(LWLockHeldByMeInMode(&GetNamedLWLockTranche(LOCK_NAME)->lock, LW_EXCLUSIVE));
 	initStringInfo(&text);
-	foreach(cell, present)
-		appendStringInfo(&text, "%c%s\n", MARK_PRESENT, (char *) lfirst(cell));
-	foreach(cell, lost)
-		appendStringInfo(&text, "%c%s\n", MARK_LOST, (char *) lfirst(cell));
-	foreach(cell, ended)
+	foreach_ptr(const char, name, present)
+		appendStringInfo(&text, "%c%s\n", MARK_PRESENT, name);
+	foreach_ptr(const char, name, lost)
+		appendStringInfo(&text, "%c%s\n", MARK_LOST, name);
+	foreach_ptr(const char, name, ended)
 	{
-		if (contains_name(present, lfirst(cell)) ||
-			foreach_current_index(cell) >= list_length(ended) - RECENT_MARKS)
-			appendStringInfo(&text, "%c%s\n", MARK_ENDED, (char *) lfirst(cell));
+		if (contains_name(present, name) ||
+			foreach_current_index(name) >= list_length(ended) - RECENT_MARKS)
+			appendStringInfo(&text, "%c%s\n", MARK_ENDED, name);
 	}
 	if (!write_file(text.data, text.len))
 		ereport(ERROR,
@@ -171,12 +168,10 @@ publish_list(const List *present, const List *lost, const List *ended)
 static List *
 append_missing(List *missing, const List *listed, const List *existing)
 {
-	ListCell   *cell;
-
-	foreach(cell, listed)
+	foreach_ptr(char, name, listed)
 	{
-		if (!contains_name(existing, lfirst(cell)))
-			missing = lappend(missing, lfirst(cell));
+		if (!contains_name(existing, name))
+			missing = lappend(missing, name);
 	}
 	return missing;
 }

@@ -159,9 +159,8 @@ pgq_relation_files(PG_FUNCTION_ARGS)
 	{
 		List	   *paths = list_numbered_entries(list_nth(directories, i));
 
-		for (int j = 0; j < list_length(paths); j++)
+		foreach_ptr(const char, path, paths)
 		{
-			const char *path = list_nth(paths, j);
 			Datum		values[] = {CStringGetTextDatum(path), Int64GetDatum(count_pages(path))};
 			bool		nulls[lengthof(values)] = {false};
 

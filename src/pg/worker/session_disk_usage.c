@@ -133,12 +133,8 @@ has_only_unlogged_partitions(Oid table_id)
 void
 pgq_session_disk_check_unlogged_write(List *range_table)
 {
-	ListCell   *cell;
-
-	foreach(cell, range_table)
+	foreach_ptr(const RangeTblEntry, table, range_table)
 	{
-		const RangeTblEntry *table = lfirst(cell);
-
 		if (table->rtekind != RTE_RELATION || table->rellockmode != RowExclusiveLock)
 			continue;
 		if (table->relkind == RELKIND_PARTITIONED_TABLE ?
