@@ -29,13 +29,13 @@
 #include <unistd.h>
 
 #include "common/file_perm.h"
-#include "port/pg_crc32c.h"
 
 #include "core/quorum_codec_primitives.h"
 #include "core/quorum_members.h"
 #include "core/quorum_message.h"
 #include "hardware_id_unique.h"
 #include "state_host_id.h"
+#include "crc32c.h"
 
 /* Older kernel headers lack these. */
 #ifndef FUSE_SUPER_MAGIC
@@ -362,17 +362,6 @@ envelope(QuorumCodec *b, char *magic, uint32 *version, Binding *binding)
 	quorum_codec_put_or_get_string(b, binding->path, sizeof(binding->path));
 }
 
-static pg_crc32c
-checksum(const QuorumCodec *b)
-{
-	pg_crc32c	crc;
-
-	INIT_CRC32C(crc);
-	COMP_CRC32C(crc, b->bytes, b->used);
-	FIN_CRC32C(crc);
-	return crc;
-}
-
 static size_t
 seal_envelope(uint8 *bytes, Binding *binding, const QuorumHardState *hard)
 {
@@ -385,7 +374,7 @@ seal_envelope(uint8 *bytes, Binding *binding, const QuorumHardState *hard)
 	envelope(&b, magic, &version, binding);
 	quorum_codec_put_uint(&b, length, 4);
 	quorum_codec_put_or_get_bytes(&b, payload, length);
-	quorum_codec_put_uint(&b, checksum(&b), 4);
+	quorum_codec_put_uint(&b, pgq_crc32c(b.bytes, b.used), 4);
 	return b.failed ? 0 : b.used;
 }
 
@@ -411,7 +400,7 @@ open_envelope(const uint8 *bytes, size_t size, Binding *binding, QuorumCodec *pa
 		b.failed = true;
 	else
 		b.used += payload->size;
-	crc = checksum(&b);
+	crc = pgq_crc32c(b.bytes, b.used);
 	if (quorum_codec_get_uint(&b, 4, 0, UINT32_MAX) != crc || b.failed || b.used != size ||
 		memcmp(magic, STATE_MAGIC, 8) != 0 || version != STATE_VERSION)
 	{

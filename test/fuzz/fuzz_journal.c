@@ -78,7 +78,7 @@ fuzz_one(const uint8_t *bytes, size_t size)
 	(void) pgq_journal_read(&journal);
 
 	size = strlen(text);
-	snprintf(text + size, 64, "checksum %08X\n", checksum(text, size));
+	snprintf(text + size, 64, "checksum %08X\n", pgq_crc32c(text, size));
 	write_journal(text);
 	taken = pgq_journal_read(&journal);
 	if (taken)

@@ -14,11 +14,11 @@
 #include <unistd.h>
 
 #include "common/file_perm.h"
-#include "port/pg_crc32c.h"
 #include "storage/fd.h"
 
 #include "base/files.h"
 #include "rejoin_data_files.h"
+#include "net/crc32c.h"
 
 #define JOURNAL_FILE	PGQ_REJOIN_DIR "/journal"
 #define JOURNAL_TEMP	JOURNAL_FILE ".tmp"
@@ -34,7 +34,6 @@ static const char *const phase_names[] = {"none", "failed", "hopeless", "request
 
 static bool parse(char *text, PgqJournal *journal);
 static bool parse_phase(const char *name, PgqRejoinPhase *phase);
-static pg_crc32c checksum(const char *text, size_t length);
 
 const char *
 pgq_journal_phase_name(PgqRejoinPhase phase)
@@ -82,7 +81,7 @@ pgq_journal_write(const PgqJournal *journal)
 					  journal->cloned ? CLONED_LINE : "", unasked,
 					  journal->repairs_at_boot ? REPAIR_LINE : "", unusable, journal->reason);
 	length += snprintf(text + length, sizeof(text) - length, "checksum %08X\n",
-					   checksum(text, length));
+					   pgq_crc32c(text, length));
 	return pgq_file_replace(JOURNAL_FILE, text, length);
 }
 
@@ -115,7 +114,7 @@ parse(char *text, PgqJournal *journal)
 
 	line = strstr(text, "\nchecksum ");
 	if (line == NULL || sscanf(line + 1, "checksum %8X", &crc) != 1 ||
-		checksum(text, line + 1 - text) != (pg_crc32c) crc)
+		pgq_crc32c(text, line + 1 - text) != (pg_crc32c) crc)
 		return false;
 	*line = '\0';
 
@@ -167,15 +166,4 @@ parse_phase(const char *name, PgqRejoinPhase *phase)
 		}
 	}
 	return false;
-}
-
-static pg_crc32c
-checksum(const char *text, size_t length)
-{
-	pg_crc32c	crc;
-
-	INIT_CRC32C(crc);
-	COMP_CRC32C(crc, text, length);
-	FIN_CRC32C(crc);
-	return crc;
 }

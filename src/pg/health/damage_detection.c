@@ -28,6 +28,7 @@
 #include "base/compat.h"
 #include "base/files.h"
 #include "health.h"
+#include "net/crc32c.h"
 #include "problems/reason_texts.h"
 #include "state/damage_marker_files.h"
 
@@ -234,14 +235,10 @@ control_file_is_valid(void)
 {
 	PGAlignedBlock contents;
 	const ControlFileData *control = (const ControlFileData *) contents.data;
-	pg_crc32c	crc;
 
 	if (pgq_file_read("global/pg_control", contents.data, BLCKSZ) < (ssize_t) sizeof(*control))
 		return false;
-	INIT_CRC32C(crc);
-	COMP_CRC32C(crc, control, offsetof(ControlFileData, crc));
-	FIN_CRC32C(crc);
-	return EQ_CRC32C(crc, control->crc);
+	return EQ_CRC32C(pgq_crc32c(control, offsetof(ControlFileData, crc)), control->crc);
 }
 
 /* Return a description of a file or directory that would prevent a start or a login, or NULL. */

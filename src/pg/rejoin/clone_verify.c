@@ -28,6 +28,7 @@
 #include "base/files.h"
 #include "base/guc.h"
 #include "rejoin.h"
+#include "net/crc32c.h"
 #include "wal/timeline.h"
 
 #define RESTORED_XLOGDIR	PGQ_PARKED_DATA "/pg_wal.restored"	/* as the command left it */
@@ -105,12 +106,9 @@ check_control_file(void)
 {
 	char		bytes[sizeof(ControlFileData) + 1] = {0};
 	ssize_t		length = pgq_file_read(PGQ_PARKED_DATA "/" XLOG_CONTROL_FILE, bytes, sizeof(bytes));
-	pg_crc32c	crc;
+	pg_crc32c	crc = pgq_crc32c(bytes, offsetof(ControlFileData, crc));
 
 	memcpy(&backup.control, bytes, sizeof(ControlFileData));
-	INIT_CRC32C(crc);
-	COMP_CRC32C(crc, bytes, offsetof(ControlFileData, crc));
-	FIN_CRC32C(crc);
 	if (length != (ssize_t) sizeof(ControlFileData) || !EQ_CRC32C(crc, backup.control.crc))
 		return pgq_because(backup.why, "the backup has no valid pg_control");
 	if (backup.control.system_identifier != GetSystemIdentifier() ||

@@ -26,6 +26,7 @@
 #include "base/files.h"
 #include "datadir/rejoin_data_files.h"
 #include "rejoin.h"
+#include "net/crc32c.h"
 #include "wal/controlfile.h"
 #include "wal/timeline.h"
 
@@ -69,9 +70,7 @@ pgq_rewind_replace_read_file_query(const char *text, Query *query)
 	LWLockRelease(ControlFileLock);
 	if (!crc_ok || !advance_checkpoint_timeline(&control))
 		return false;
-	INIT_CRC32C(control.crc);
-	COMP_CRC32C(control.crc, &control, offsetof(ControlFileData, crc));
-	FIN_CRC32C(control.crc);
+	control.crc = pgq_crc32c(&control, offsetof(ControlFileData, crc));
 	hex[hex_encode((const char *) &control, sizeof(control), hex)] = '\0';
 	sql = psprintf(REPLACEMENT_SQL, hex, (int) (PG_CONTROL_FILE_SIZE - sizeof(control)));
 	*query = *parse_analyze_fixedparams(linitial_node(RawStmt,

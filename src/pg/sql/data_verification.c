@@ -24,7 +24,6 @@
 #include "commands/dbcommands.h"
 #include "common/relpath.h"
 #include "miscadmin.h"
-#include "port/pg_crc32c.h"
 #include "storage/buf_internals.h"
 #include "storage/bufmgr.h"
 #include "storage/fd.h"
@@ -42,6 +41,7 @@
 #include "base/server_layout.h"
 #include "health/health.h"
 #include "health/relation_lookup.h"
+#include "net/crc32c.h"
 #include "shared/page_digest.h"
 #include "sql.h"
 #include "stream/wal_repair.h"
@@ -343,7 +343,6 @@ static pg_crc32c
 compute_masked_crc(Page page, BlockNumber block)
 {
 	PageHeader	header = (PageHeader) page;
-	pg_crc32c	crc;
 
 	if (header->pd_lower < SizeOfPageHeaderData || header->pd_lower > header->pd_upper ||
 		header->pd_upper > header->pd_special || header->pd_special > BLCKSZ)
@@ -357,10 +356,7 @@ compute_masked_crc(Page page, BlockNumber block)
 		mask_unused_space(page);
 		mask_lp_flags(page);
 	}
-	INIT_CRC32C(crc);
-	COMP_CRC32C(crc, page, header->pd_special);
-	FIN_CRC32C(crc);
-	return crc;
+	return pgq_crc32c(page, header->pd_special);
 }
 
 /*
