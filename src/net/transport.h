@@ -43,10 +43,14 @@ typedef struct PgqTransportHandler
 {
 	void		(*message) (const QuorumMessage *message);
 	void		(*connected) (QuorumNodeId peer);	/* our connection to peer is authenticated */
-	void		(*lost) (QuorumNodeId peer);	/* a connection from or to peer broke */
 	void		(*incarnation) (QuorumNodeId peer, uint64 boot_nonce);	/* that answers now */
-	void		(*restarted) (QuorumNodeId peer);	/* peer said hello with another boot nonce */
-	void		(*dead) (QuorumNodeId peer);	/* outcome of a probe: both ports refused */
+
+	/*
+	 * QUORUM_EVENT_PEER_LOST: a connection from or to peer broke.
+	 * QUORUM_EVENT_PEER_RESTARTED: peer said hello with another boot nonce.
+	 * QUORUM_EVENT_PEER_DEAD: both ports refused a probe.
+	 */
+	void		(*event) (QuorumEventType type, QuorumNodeId peer);
 
 	/* peer says that this node has left; set_id: of the set that tells it, 0 = not told */
 	void		(*disowned) (QuorumNodeId peer, QuorumSetId set_id);

@@ -283,30 +283,12 @@ on_connected(QuorumNodeId peer)
 		pgq_invitation_connected(peer);
 }
 
-static void
-on_lost(QuorumNodeId peer)
-{
-	drive_peer(QUORUM_EVENT_PEER_LOST, peer);
-}
-
 /* Nobody streams from a witness. */
 static void
 on_incarnation(QuorumNodeId peer, uint64 boot_nonce)
 {
 	(void) peer;
 	(void) boot_nonce;
-}
-
-static void
-on_restarted(QuorumNodeId peer)
-{
-	drive_peer(QUORUM_EVENT_PEER_RESTARTED, peer);
-}
-
-static void
-on_dead(QuorumNodeId peer)
-{
-	drive_peer(QUORUM_EVENT_PEER_DEAD, peer);
 }
 
 /* An old member set may be wrong about us: the core knows which one is later. */
@@ -349,8 +331,7 @@ on_receipt(QuorumNodeId peer, const PgqReceipt *receipt)
 }
 
 static const PgqTransportHandler handler = {
-	on_message, on_connected, on_lost, on_incarnation, on_restarted, on_dead, on_disowned,
-	on_delivery, on_receipt
+	on_message, on_connected, on_incarnation, drive_peer, on_disowned, on_delivery, on_receipt
 };
 
 /* ---- its life --------------------------------------------------------------------------- */

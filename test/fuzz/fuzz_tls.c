@@ -160,7 +160,7 @@ on_connected(QuorumNodeId peer)
 }
 
 static void
-on_peer(QuorumNodeId peer)
+on_event(QuorumEventType type, QuorumNodeId peer)
 {
 }
 
@@ -173,7 +173,7 @@ static void
 start_node(void)
 {
 	static const PgqTransportHandler handler = {
-		.message = on_message,.connected = on_connected,.lost = on_peer,.restarted = on_peer,
+		.message = on_message,.connected = on_connected,.event = on_event,
 		.incarnation = on_incarnation,.delivery = on_delivery,.receipt = on_receipt
 	};
 	static const char secrets[] = SECRET "\n" OLD_SECRET "\n";

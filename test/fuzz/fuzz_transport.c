@@ -101,6 +101,13 @@ on_peer(QuorumNodeId peer)
 }
 
 static void
+on_event(QuorumEventType type, QuorumNodeId peer)
+{
+	(void) type;
+	on_peer(peer);
+}
+
+static void
 on_disowned(QuorumNodeId peer, QuorumSetId set_id)
 {
 	(void) set_id;
@@ -393,9 +400,8 @@ static void
 start(void)
 {
 	static const PgqTransportHandler handler = {
-		.message = on_message,.connected = on_connected,.lost = on_peer,
-		.incarnation = on_incarnation,.restarted = on_peer,.dead = on_peer,.disowned = on_disowned,
-		.receipt = on_receipt
+		.message = on_message,.connected = on_connected,.event = on_event,
+		.incarnation = on_incarnation,.disowned = on_disowned,.receipt = on_receipt
 	};
 	static const char secrets[] = "0123456789abcdef\nfedcba9876543210\n";
 	PgqReport	why;
