@@ -32,6 +32,7 @@
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
+#include "base/caller_check.h"
 #include "base/config_file.h"
 #include "base/guc.h"
 #include "boot/boot.h"
@@ -54,15 +55,6 @@ typedef struct RollingPlan
 	int			seconds;
 	int			steps;
 } RollingPlan;
-
-static void
-require_superuser(void)
-{
-	if (!superuser())
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("must be superuser to restart members")));
-}
 
 /*
  * Append the restart of one member to quorum.restart_steps.  "successor" is the member that a
@@ -309,7 +301,7 @@ pgq_restart(PG_FUNCTION_ARGS)
 	static const char running_sql[] =
 		"SELECT FROM quorum.restart_steps WHERE state IN ('waiting', 'restarting')";
 
-	require_superuser();
+	pgq_require_superuser("restart members");
 	pgq_require_leader(&view);
 	plan.seconds = (int) Max(pgq_timeout_arg(fcinfo, 1) / USECS_PER_SEC, 1);
 	choose_members(&plan, PG_ARGISNULL(0) ? NULL : PG_GETARG_ARRAYTYPE_P(0));
@@ -347,7 +339,7 @@ pgq_restart_stop(PG_FUNCTION_ARGS)
 		" AND EXISTS (SELECT FROM quorum.restart_steps WHERE state IN ('waiting', 'restarting')))";
 	int64		count;
 
-	require_superuser();
+	pgq_require_superuser("restart members");
 	pgq_require_leader(&view);
 	(void) SPI_connect();
 	if (SPI_execute(cancel, false, 0) != SPI_OK_UPDATE)

@@ -38,10 +38,7 @@ modify_hba_rules_table(const char *sql, const char *rule)
 	CStringGetTextDatum(pgq_change_author_name())};
 	uint64		rows;
 
-	if (!superuser())
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("must be superuser to change cluster-wide access rules")));
+	pgq_require_superuser("change cluster-wide access rules");
 	pgq_require_leader(&view);
 	pgq_broadcast_mark_xact_changes_config();
 	(void) SPI_connect();

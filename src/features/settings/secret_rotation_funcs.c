@@ -23,6 +23,7 @@
 #include "utils/builtins.h"
 
 #include "auth/auth.h"
+#include "base/caller_check.h"
 #include "base/conninfo.h"
 #include "base/guc.h"
 #include "credentials/passfile.h"
@@ -350,10 +351,7 @@ execute_rotation_step(int step, char *value, const QuorumView *view)
 static void
 lock_rotation_table(QuorumView *view)
 {
-	if (!superuser())
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("must be superuser to rotate the cluster secret")));
+	pgq_require_superuser("rotate the cluster secret");
 	pgq_require_leader(view);
 	(void) SPI_connect();
 	if (SPI_execute("LOCK TABLE quorum.rotation IN SHARE ROW EXCLUSIVE MODE", false, 0) !=

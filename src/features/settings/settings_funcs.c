@@ -211,10 +211,7 @@ pgq_settings_set(PG_FUNCTION_ARGS)
 	static QuorumView view;
 	PgqBroadcastItem setting = {"", canonical_setting_name(pgq_text_arg(fcinfo, 0, "name")), "", NULL};
 
-	if (!superuser())
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("must be superuser to change cluster-wide settings")));
+	pgq_require_superuser("change cluster-wide settings");
 	pgq_require_leader(&view);
 	if (!PG_ARGISNULL(1))
 		setting.value = text_to_cstring(PG_GETARG_TEXT_PP(1));

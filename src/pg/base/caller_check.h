@@ -26,4 +26,14 @@ pgq_require_superuser_or_replication(const char *action)
 				 errmsg("must be superuser or have the REPLICATION attribute to %s", action)));
 }
 
+/* Raise an error unless the current user is a superuser. */
+static inline void
+pgq_require_superuser(const char *action)
+{
+	if (!superuser())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("must be superuser to %s", action)));
+}
+
 #endif							/* PGQ_CALLER_CHECK_H */

@@ -23,6 +23,7 @@
 #include "utils/timestamp.h"
 
 #include "core/quorum_words.h"
+#include "files.h"
 #include "guc.h"
 #include "history.h"
 #include "net/story.h"
@@ -215,9 +216,7 @@ void
 pgq_history_forget(void)
 {
 	if (unlink(HISTORY_FILE) != 0 && errno != ENOENT)
-		ereport(LOG,
-				(errcode_for_file_access(),
-				 errmsg("could not remove file \"%s\": %m", HISTORY_FILE)));
+		(void) pgq_file_complain("remove file", HISTORY_FILE);
 	file_lines = -1;
 	previous_phase_at = 0;
 }
@@ -356,9 +355,7 @@ trim(void)
 	if ((to != NULL && fclose(to) != 0) || file_lines < 0 ||
 		rename(HISTORY_TEMP, HISTORY_FILE) != 0)
 	{
-		ereport(LOG,
-				(errcode_for_file_access(),
-				 errmsg("could not truncate file \"%s\": %m", HISTORY_FILE)));
+		(void) pgq_file_complain("truncate file", HISTORY_FILE);
 		unlink(HISTORY_TEMP);
 		file_lines = LINES_KEPT;	/* try again only after many more events */
 	}

@@ -105,9 +105,7 @@ pgq_program_start(const char *name, const char *const *arguments, const PgqProgr
 
 	if (!pgq_program_find(name, path) || pipe(ends) != 0)
 	{
-		ereport(LOG,
-				(errcode_for_file_access(),
-				 errmsg("could not execute \"%s\": %m", path)));
+		(void) pgq_file_complain("execute", path);
 		return (PgqProgram) {0};
 	}
 	argv = make_argv(path, arguments);
@@ -559,12 +557,7 @@ pgq_program_lock(const char *file)
 	pgq_program_hold_signals();
 	lock_fd = open(file, O_RDWR | O_CREAT, S_IRUSR | S_IWUSR);
 	if (lock_fd < 0)
-	{
-		ereport(LOG,
-				(errcode_for_file_access(),
-				 errmsg("could not open file \"%s\": %m", file)));
-		return false;
-	}
+		return pgq_file_complain("open file", file);
 	while (flock(lock_fd, LOCK_EX | LOCK_NB) != 0)
 	{
 		if (waited % LOCK_SAY_MS == 0)

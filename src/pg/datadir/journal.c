@@ -91,9 +91,7 @@ pgq_journal_remove(void)
 	(void) unlink(JOURNAL_TEMP);
 	(void) unlink(PGQ_CLONE_COMMAND_MARKER);
 	if (unlink(JOURNAL_FILE) != 0 && errno != ENOENT)
-		ereport(LOG,
-				(errcode_for_file_access(),
-				 errmsg("could not remove file \"%s\": %m", JOURNAL_FILE)));
+		(void) pgq_file_complain("remove file", JOURNAL_FILE);
 	(void) rmdir(PGQ_REJOIN_DIR);
 	(void) fsync_fname_ext("pg_quorum", true, false, LOG);
 }

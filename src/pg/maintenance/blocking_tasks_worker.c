@@ -82,16 +82,13 @@ static bool
 find_follow_problem(QuorumMember *leader, char *reason)
 {
 	static QuorumView view;
-	PgqStreamReport *report = &pgq_shared->stream;
-	bool		diverged;
+	PgqStreamReport report;
 
 	if (!pgq_shmem_copy_view(&view) || view.leader == view.node_id)
 		return false;
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	diverged = report->diverged_term == view.term || report->wal_missing_term == view.term;
-	memcpy(reason, report->reason, QUORUM_REASON_SIZE);
-	SpinLockRelease(&pgq_shared->stream_mutex);
-	if (!diverged)
+	report = pgq_shmem_get_stream();
+	memcpy(reason, report.reason, QUORUM_REASON_SIZE);
+	if (report.diverged_term != view.term && report.wal_missing_term != view.term)
 		return false;
 	for (int i = 0; i < view.member_count; i++)
 	{

@@ -219,10 +219,7 @@ pgq_clone_find_leader(PgqJournal *journal, const QuorumHardState *hard, QuorumTe
 		if (member->id == hard->node_id || member->pg_port == 0)
 			continue;
 		if (!pgq_rejoin_peer_init_conninfo(&source, member->name, member->host, member->pg_port))
-		{
-			strlcpy(why, source.conninfo_error, QUORUM_REASON_SIZE);
-			return false;
-		}
+			return pgq_because(why, "%s", source.conninfo_error);
 		if (pgq_rejoin_peer_query_leader_status(&source, &facts, said) == PGQ_SOURCE_NO_LEADER)
 		{
 			int			its = facts.is_standby ? 0 : member->id == journal->source ? 2 : 1;

@@ -102,9 +102,7 @@ end_of_local_wal(void)
 	QuorumWalPos diverged;
 
 	replayed.lsn = GetXLogReplayRecPtr(&replayed.tli);
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	diverged = pgq_shared->stream.diverged_end;
-	SpinLockRelease(&pgq_shared->stream_mutex);
+	diverged = pgq_shmem_get_stream().diverged_end;
 	return diverged.lsn > replayed.lsn ? diverged : replayed;
 }
 
@@ -228,12 +226,7 @@ pgq_rejoin_store_claim(void)
 static bool
 leader_removed_needed_wal(void)
 {
-	bool		missing;
-
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	missing = pgq_shared->stream.wal_missing_term != 0;
-	SpinLockRelease(&pgq_shared->stream_mutex);
-	return missing;
+	return pgq_shmem_get_stream().wal_missing_term != 0;
 }
 
 /*
@@ -319,10 +312,7 @@ plan_clone_for_missing_wal(PgqJournal *journal, const PgqJournal *last, QuorumTe
 	if (last->phase != PGQ_REJOIN_NONE && last->term == term)
 	{
 		if (!has_retry_delay_elapsed(last, journal, clone_retry_delay_ms(last)))
-		{
-			strlcpy(reason, last->reason, QUORUM_REASON_SIZE);
-			return false;
-		}
+			return pgq_because(reason, "%s", last->reason);
 		journal->attempts = last->attempts + 1;
 		journal->unreachable_count = last->unreachable_count;
 	}

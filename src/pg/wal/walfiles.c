@@ -265,9 +265,7 @@ remove_history(TimeLineID tli, const char *why)
 	if (unlink(path) != 0)
 	{
 		if (errno != ENOENT)
-			ereport(LOG,
-					(errcode_for_file_access(),
-					 errmsg("could not remove file \"%s\": %m", path)));
+			(void) pgq_file_complain("remove file", path);
 		return false;
 	}
 	ereport(LOG,
@@ -297,9 +295,7 @@ remove_from(const char *directory, TimeLineID keep)
 		if (unlink(path) == 0)
 			ereport(LOG, (errmsg("quorum: removed file \"%s\" of an abandoned timeline", path)));
 		else
-			ereport(LOG,
-					(errcode_for_file_access(),
-					 errmsg("could not remove file \"%s\": %m", path)));
+			(void) pgq_file_complain("remove file", path);
 	}
 }
 
