@@ -12,6 +12,8 @@
 #include "directory_scan.h"
 #include "processes.h"
 
+#define FILES_MAX	4096		/* exceeds any file descriptor of the command or the witness */
+
 /* Wait until a child has exited, and return its wait status, or -1 if there is no such child. */
 int
 pgq_wait_for_child(pid_t pid)
@@ -87,6 +89,17 @@ pgq_process_has_file_open(pid_t pid, const struct stat *file)
 			return true;
 	}
 	return false;
+}
+
+/* Close all file descriptors except the standard streams and "kept", which may be -1. */
+void
+pgq_close_inherited_files(int kept)
+{
+	for (int fd = STDERR_FILENO + 1; fd < FILES_MAX; fd++)
+	{
+		if (fd != kept)
+			(void) close(fd);
+	}
 }
 
 /* Send a message to systemd, if NOTIFY_SOCKET is set.  Never waits, and ignores failures. */

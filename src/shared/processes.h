@@ -21,6 +21,7 @@ extern int	pgq_wait_for_child(pid_t pid);
 extern bool pgq_process_stat(pid_t pid, PgqProcessStat *stat);
 extern uint64 pgq_process_context_switches(pid_t pid, char *state);
 extern bool pgq_process_has_file_open(pid_t pid, const struct stat *file);
+extern void pgq_close_inherited_files(int kept);
 extern void pgq_notify_service_manager(const char *text);
 
 #endif							/* PGQ_PROCESSES_H */

@@ -16,12 +16,11 @@
 #include "core/quorum_lag.h"
 #include "http/http.h"
 #include "net/seqlock.h"
+#include "shared/processes.h"
 
 #define RESTART_DELAY_US		INT64CONST(1000000)
 /* /liveness fails if the main loop stalls this long; same limit as for a quorum worker */
 #define NODE_STALL_TIMEOUT_US	UINT64CONST(30000000)
-#define FILES_MAX				4096	/* exceeds any file descriptor number that the parent
-										 * uses */
 
 typedef struct SharedStatus
 {
@@ -168,18 +167,6 @@ get_snapshot(HttpSnapshotLevel need)
 	return &copy;
 }
 
-/*
- * Close all inherited file descriptors except the standard streams and "keep".  Otherwise the
- * quorum port and the directory lock would stay in use after the parent exits.
- */
-static void
-close_inherited_fds(int keep)
-{
-	for (int fd = STDERR_FILENO + 1; fd < FILES_MAX; fd++)
-		if (fd != keep)
-			(void) close(fd);
-}
-
 static void
 log_message(const char *text)
 {
@@ -204,7 +191,8 @@ start_http_process(void)
 	if (http_pid == 0)
 	{
 		http_server_setup_signals();
-		close_inherited_fds(ends[0]);
+		/* Otherwise the quorum port and the directory lock would outlive the parent. */
+		pgq_close_inherited_files(ends[0]);
 		http_server_run(addresses, ends[0], &host);
 		_exit(0);
 	}

@@ -16,10 +16,10 @@
 
 #include "client_config_formats.h"
 #include "delegated_login_on_leader.h"
+#include "shared/processes.h"
 
 #define RULE_CHANGE_TIMEOUT_MS	30000	/* includes the time that the leader needs to test the rule
 										 * on one standby first */
-#define FILES_MAX				1024	/* more file descriptors than this program ever has open */
 
 /*
  * Helper processes, indexed like delegations[].  Each has added a temporary pg_hba.conf rule for
@@ -68,20 +68,6 @@ change_hba_rule_on_leader(const Delegation *delegation, const char *sql, char **
 }
 
 /*
- * Close all inherited file descriptors except the standard streams and "kept".  Inherited sockets
- * would keep the parent's sessions, and their locks, alive.
- */
-static void
-close_other_descriptors(int kept)
-{
-	for (int file = STDERR_FILENO + 1; file < FILES_MAX; file++)
-	{
-		if (file != kept)
-			(void) close(file);
-	}
-}
-
-/*
  * Main function of the helper process; does not return.  Adds the temporary pg_hba.conf rule,
  * reports success on the channel, and removes the rule when the channel is closed.  It ignores
  * termination signals, so the rule is removed however the parent exits.
@@ -98,7 +84,8 @@ rule_helper_main(const Delegation *delegation, int channel)
 	(void) signal(SIGTERM, SIG_IGN);
 	(void) signal(SIGHUP, SIG_IGN);
 	(void) signal(SIGPIPE, SIG_IGN);
-	close_other_descriptors(channel);
+	/* Inherited sockets would keep the parent's sessions, and their locks, alive. */
+	pgq_close_inherited_files(channel);
 	added = change_hba_rule_on_leader(delegation, add_rule_sql, &rule);
 	(void) !write(channel, &added, sizeof(added));
 	while (added && read(channel, &nothing, 1) < 0 && errno == EINTR)
