@@ -27,7 +27,7 @@ witness='core problems http net shared bin/base witness'
 # The layers within src/net.  A name stands for name.c, name.h and name_*.[ch], except for files
 # that are listed themselves.
 net_layers='
-clock report secret_keys hardware_id_unique messages_matched_by_cli join_marker forming_marker clone_request_file
+clock report crc32c secret_keys hardware_id_unique messages_matched_by_cli join_marker forming_marker clone_request_file
 host.h
 replace_file
 seqlock thread clock.c report.c secret_file state story transport
@@ -153,9 +153,9 @@ check 'every file of src/net has a layer, and includes nothing of a later one' \
 		}' - src/net/*.[ch])"
 
 check 'src/net includes only headers that both server and witness have' \
-	"$(grep -n '#include "' src/net/*.[ch] | grep -vE '"(core/quorum_[a-z_]+\.h|[a-z_]+\.h)"' |
+	"$(grep -n '#include "' src/net/*.[ch] | grep -vE '"(core/quorum_[a-z_]+\.h|[a-z0-9_]+\.h)"' |
 		grep -vE "\"($(one_of "$net_includes"))\""
-	grep -n '#include "[a-z_]*\.h"' src/net/*.[ch] | while IFS='"' read -r before name _; do
+	grep -n '#include "[a-z0-9_]*\.h"' src/net/*.[ch] | while IFS='"' read -r before name _; do
 		test -e "src/net/$name" || echo "$before$name"; done |
 		grep -vE '^src/net/host\.h:[0-9]+:#include postgres(_fe)?\.h')"
 
