@@ -174,10 +174,9 @@ survive_faults()
 }
 
 # without_errors COMMAND...: checks that neither the client nor four lasting sessions of pgbench get an error from the poolers
-# while the command runs.  On a busy machine, a login can wait for longer than the client's usual timeout.
+# while the command runs.
 without_errors()
 {
-	in_pod $writer sed -i 's/$/\&connect_timeout=20/' /tmp/url
 	errors=$(kubectl logs $writer | grep -cvE '^[0-9]+ [0-9]+$' || :)
 	printf '%s\n' 'BEGIN;' 'UPDATE written SET id = id WHERE id = (SELECT min(id) FROM written);' 'COMMIT;' |
 		kubectl exec -i $writer -- sh -c 'cat >/tmp/script'
@@ -188,7 +187,6 @@ without_errors()
 	# shellcheck disable=SC2016
 	in_pod $writer sh -c 'kill $(cat /tmp/pid) && ! grep -v "^pgbench (" /tmp/pgbench'
 	expect 'errors of the client' "$(kubectl logs $writer | grep -vE '^[0-9]+ [0-9]+$' | tail -n +$((errors + 1)))" ''
-	in_pod $writer sed -i 's/&connect_timeout=20$//' /tmp/url
 }
 
 roll_out() { upgrade "$@"; await_rollout; }
