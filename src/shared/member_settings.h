@@ -49,10 +49,12 @@ is_snakeoil_certificate(const char *path)
 }
 
 extern void pgq_plan_value(PgqSettingsPlan *plan, const char *name, const char *value);
-extern void pgq_plan_identity(PgqSettingsPlan *plan, const char *name, const char *address, const char *host);
+extern void pgq_plan_identity(PgqSettingsPlan *plan, const char *name, const char *address,
+							  const char *host);
 extern void pgq_plan_durability(PgqSettingsPlan *plan);
 extern void pgq_plan_recovery(PgqSettingsPlan *plan, const char *archive_mode);
-extern void pgq_plan_certificate(PgqSettingsPlan *plan, bool ssl_is_configured, bool has_default_file);
+extern void pgq_plan_certificate(PgqSettingsPlan *plan, bool ssl_is_configured,
+								 bool has_default_file);
 extern const char *pgq_plan_secret_file(const char *configured, bool exists);
 extern const char *pgq_plan_conninfo(const char *given, bool uses_key_directory, bool uses_tls,
 									 bool uses_scram);

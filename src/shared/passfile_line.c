@@ -69,7 +69,8 @@ pgq_passfile_find_password(char *text, const char *role)
 	{
 		char	   *password = palloc(strlen(line) + 1);
 
-		if (strncmp(line, "*:*:*:", 6) == 0 && pgq_passfile_parse_line(line, role, password) == MATCH_ROLE)
+		if (strncmp(line, "*:*:*:", 6) == 0 &&
+			pgq_passfile_parse_line(line, role, password) == MATCH_ROLE)
 			return password;
 	}
 	return NULL;

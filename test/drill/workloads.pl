@@ -147,7 +147,8 @@ sub compare
 	  median(map { $_->[0]{seconds} } @pairs), median(map { $_->[1]{seconds} } @pairs),
 	  format_ratios(map { $_->[0]{seconds} / $_->[1]{seconds} } @pairs),
 	  format_ratios(map { $_->[1]{cpu} / $_->[0]{cpu} } @pairs);
-	printf "| %s, bytes written: %s |\n", $workload->{name}, format_ratios(map { $_->[1]{bytes} / $_->[0]{bytes} } @pairs)
+	printf "| %s, bytes written: %s |\n", $workload->{name},
+	  format_ratios(map { $_->[1]{bytes} / $_->[0]{bytes} } @pairs)
 	  if $workload->{bytes};
 	return;
 }

@@ -59,7 +59,8 @@ my $worker = $cluster->ask($leader, 'SELECT worker_pid FROM quorum.status');
 $sessions{$_}->send($reads{$_}) for keys %reads;
 my $running = q{SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query ~ 'read_[l]ater|[p]ause'};
 $cluster->wait_until('the readers run', sub { $cluster->ask($leader, $running) == keys %reads });
-my ($writer) = $cluster->write_alone($leader, q{INSERT INTO t SELECT 'unconfirmed' FROM lo_put(7777, 0, 'unconfirmed')});
+my ($writer) =
+  $cluster->write_alone($leader, q{INSERT INTO t SELECT 'unconfirmed' FROM lo_put(7777, 0, 'unconfirmed')});
 my @processes = $cluster->processes($leader);
 my $postmaster = $cluster->postmaster_pid($leader);
 

@@ -58,7 +58,7 @@ $outside->safe_psql('shop', q{CREATE PUBLICATION p FOR TABLE inbound; SELECT set
 $outside->safe_psql('shop', 'CREATE PUBLICATION sequences FOR ALL SEQUENCES');
 $n1->safe_psql('shop', 'CREATE PUBLICATION p FOR TABLE outbound; CREATE PUBLICATION sequences FOR ALL SEQUENCES');
 $n1->safe_psql('shop',
-	"CREATE SUBSCRIPTION inbound CONNECTION '@{[ $outside->connstr ]} dbname=shop' PUBLICATION p, sequences"
+		"CREATE SUBSCRIPTION inbound CONNECTION '@{[ $outside->connstr ]} dbname=shop' PUBLICATION p, sequences"
 	  . ' WITH (retain_dead_tuples)');
 shop_has($n1, 'SELECT last_value FROM numbers', 100, 'the leader receives a sequence');
 $outside->safe_psql('shop', "CREATE SUBSCRIPTION outbound CONNECTION '$members' PUBLICATION p, sequences");
@@ -79,7 +79,8 @@ $cluster->let_lead($n2);
 answers($n2, $retains, 1, '... and so does the next leader');
 $n2->safe_psql('postgres', 'CREATE TABLE dead AS SELECT generate_series(1, 1000); DELETE FROM dead');
 $outside->safe_psql('shop', 'INSERT INTO inbound VALUES (1)');
-answers($n2, 'SELECT count(xmin) FROM pg_replication_slots WHERE slot_name ~ $$^quorum$$', 2, 'both standbys send feedback');
+answers($n2, 'SELECT count(xmin) FROM pg_replication_slots WHERE slot_name ~ $$^quorum$$',
+	2, 'both standbys send feedback');
 is_eventually(sub { $n2->safe_psql('postgres', q{VACUUM dead; SELECT pg_relation_size('dead')}) },
 	0, 'the slot of the former leader does not hold back VACUUM');
 
@@ -112,7 +113,8 @@ answers($leader, $retains, 1, 'dead tuples are retained again');
 is($cluster->ask($leader, 'SHOW effective_wal_level'), 'logical', 'logical decoding stays enabled');
 $leader->safe_psql('shop', 'INSERT INTO outbound VALUES (2)');
 $outside->safe_psql('shop', 'INSERT INTO inbound VALUES (2); ALTER SUBSCRIPTION outbound REFRESH SEQUENCES');
-shop_has($outside, 'SELECT sum(id), (SELECT last_value FROM numbers) FROM outbound',
+shop_has(
+	$outside, 'SELECT sum(id), (SELECT last_value FROM numbers) FROM outbound',
 	'3|201', 'the subscriber receives rows and sequences from the new leader');
 shop_has($leader, 'SELECT sum(id) FROM inbound', 3, "the cluster's subscription continues");
 
@@ -121,10 +123,13 @@ $outside->safe_psql('shop', 'DROP SUBSCRIPTION outbound');
 $leader->safe_psql('shop', 'DROP SUBSCRIPTION inbound');
 $outside->stop;
 $cluster->start($n2);
-is_eventually(sub { $cluster->everywhere('SHOW effective_wal_level') },
-	'replica replica replica', 'dropping the last slot disables logical decoding on all members');
+is_eventually(
+	sub { $cluster->everywhere('SHOW effective_wal_level') },
+	'replica replica replica',
+	'dropping the last slot disables logical decoding on all members');
 $cluster->let_lead($n2);
-answers($n2, q{SELECT count(*) FROM pg_replication_slots WHERE slot_name !~ '^quorum'},
+answers(
+	$n2, q{SELECT count(*) FROM pg_replication_slots WHERE slot_name !~ '^quorum'},
 	0, 'a former leader has no slot left when it leads again');
 $cluster->wait_for_health;
 

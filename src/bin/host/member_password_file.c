@@ -56,10 +56,12 @@ passfile_locate(const char *directory)
 char *
 passfile_read_password(const char *directory, const char *user)
 {
-	char	   *password = pgq_passfile_find_password(file_read_text_if_exists(passfile_locate(directory)), user);
+	char	   *plain_file = psprintf("%s/" PGQ_PLAIN_PASSFILE, directory);
+	char	   *password =
+		pgq_passfile_find_password(file_read_text_if_exists(passfile_locate(directory)), user);
 
 	return password != NULL ? password :
-		pgq_passfile_find_password(file_read_text_if_exists(psprintf("%s/" PGQ_PLAIN_PASSFILE, directory)), user);
+		pgq_passfile_find_password(file_read_text_if_exists(plain_file), user);
 }
 
 /*

@@ -138,8 +138,8 @@ pgq_fence_is_nested_computation(const PlannedStmt *pstmt)
 
 	/* A plan depends on each function and domain that is not built in. */
 	return depth > 0 && pstmt->relationOids == NIL && pstmt->invalItems == NIL &&
-		pstmt->subplans == NIL && IsA(plan, Result) && plan->lefttree == NULL && plan->qual == NIL &&
-		((const Result *) plan)->resconstantqual == NULL &&
+		pstmt->subplans == NIL && IsA(plan, Result) && plan->lefttree == NULL &&
+		plan->qual == NIL && ((const Result *) plan)->resconstantqual == NULL &&
 		!contain_mutable_functions((Node *) plan->targetlist);
 }
 

@@ -198,8 +198,8 @@ send_confirmed(WalReceiverConn *conn, const char *buffer, int nbytes)
 }
 
 /*
- * Prepare for the commit that a logical replication message causes, if any.  A worker that is faster
- * than the publisher's decoding is often idle, so a backlog also shows in the age of a transaction.
+ * Prepare for the commit that a logical replication message causes, if any.  A worker that keeps up
+ * with the publisher's decoding is often idle, so a backlog also shows in the age of a transaction.
  */
 static void
 note_message(const char *message, int length)

@@ -105,7 +105,8 @@ reject_guessable_secret(const char *path)
 static char *
 read_stored_password(void)
 {
-	char	   *password = pgq_passfile_find_password(pgq_text_file_read(PGQ_KEY_DIR_PASSFILE), REPLICATION_ROLE);
+	char	   *password = pgq_passfile_find_password(pgq_text_file_read(PGQ_KEY_DIR_PASSFILE),
+													  REPLICATION_ROLE);
 
 	return password != NULL ? password :
 		pgq_passfile_find_password(pgq_text_file_read(PGQ_PLAIN_PASSFILE), REPLICATION_ROLE);
@@ -129,7 +130,8 @@ create_keys(const char *secret_file)
 	PgqReport	why;
 
 	if (!pgq_keys_create(pgq_file_exists(secret_file) ? NULL : secret_file,
-						 read_stored_password() != NULL ? NULL : PGQ_KEY_DIR_PASSFILE, true, write_key_file))
+						 read_stored_password() != NULL ? NULL : PGQ_KEY_DIR_PASSFILE, true,
+						 write_key_file))
 		elog(ERROR, "could not generate random numbers");
 
 	/* The quorum worker would create them only after the reload that has to turn SSL on. */
@@ -297,8 +299,8 @@ plan_rules(const char *network, bool tls_only)
 				 errhint("Create the extension in another database.")));
 	lines = without_carriage_returns(old);
 	rejections = tls_only ? pgq_rules_missing_rejections(lines) : "";
-	admissions = pgq_rules_missing_for_networks(pgq_rules_prepend(rejections, lines), REPLICATION_ROLE,
-												database, &network, 1);
+	admissions = pgq_rules_missing_for_networks(pgq_rules_prepend(rejections, lines),
+												REPLICATION_ROLE, database, &network, 1);
 	if (rejections[0] == '\0' && admissions[0] == '\0')
 		return NULL;
 	if (elevel == ERROR || pgq_rules_are_managed(old))
