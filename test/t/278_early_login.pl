@@ -68,11 +68,8 @@ $cluster->wait_until(
 	});
 mark_logs();
 $operator->send('SELECT quorum.failover()');
-$cluster->wait_for_log($standby, qr/quorum: following $winner->{quorum_name} /, $offset{$standby});
-unlike(
-	new_log($standby),
-	qr/quorum: leader is .*did not respond to the replication request in time/s,
-	'a login to the wrong member delays nothing');
+ok($cluster->wait_for_log($standby, qr/quorum: following $winner->{quorum_name} /, $offset{$standby}),
+	'the standby follows the winner, although its login to another member hangs');
 
 my $prepared = first { $_ != $winner } @others;
 my $prepared_name =

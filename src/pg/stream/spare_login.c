@@ -155,11 +155,13 @@ read_view_as_voter(void)
 	return self != NULL && self->member.kind == QUORUM_VOTER;
 }
 
+/* Without a resolved address, libpq would look up the name while commits wait (hazard H81). */
 static bool
 could_lead_next(const QuorumMemberView *member)
 {
 	return view.leader != QUORUM_NO_NODE && !member->is_leader && !member->is_self &&
-		member->heard && member->member.pg_port != 0;
+		member->heard && member->member.pg_port != 0 &&
+		pgq_shared->member_addresses[member - view.members].count > 0;
 }
 
 /* Close the spare logins that are broken or outdated, and begin those that are missing. */
@@ -255,11 +257,15 @@ receive_news(Login *login, QuorumTerm term, PgqPromotionNews *news)
 	return found;
 }
 
-/* Wait until one of the two logins can be used, and return it.  Returns NULL if none can. */
+/*
+ * Wait until one of the two logins can be used, and return it.  Returns NULL if none can.  If the
+ * fresh one has failed, the spare one gets only a round trip, because it may be dead.
+ */
 static Login *
 await_usable_login(Login *spare, QuorumTerm term, PgqPromotionNews *news)
 {
 	uint64		deadline = pgq_now_mono() + CONNECT_US;
+	uint64		spare_deadline = pgq_now_mono() + pgq_round_trips_us(1);
 
 	for (;; pgq_stream_sleep(1))
 	{
@@ -269,9 +275,9 @@ await_usable_login(Login *spare, QuorumTerm term, PgqPromotionNews *news)
 			return spare;
 		if (receive_news(&fresh, term, news))
 			return &fresh;
-		if (fresh.conn == NULL)
+		if (fresh.conn == NULL && (!check_login(spare) || pgq_now_mono() >= spare_deadline))
 			return NULL;
-		if (fresh.status == PGRES_POLLING_OK && (!fresh.awaits_news || pgq_now_mono() > deadline))
+		if (check_login(&fresh) && (!fresh.awaits_news || pgq_now_mono() > deadline))
 			return &fresh;
 
 		/* Use the time of the leader's promotion to copy our part of the segment. */

@@ -93,8 +93,8 @@ await_client(void)
 		ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
 		is_taking_over = pg_atomic_read_u32(&pgq_shared->taking_over) != 0;
 		if (pgq_proof_member_has_stream() ||
-			(!is_taking_over && RecoveryInProgress() &&
-			 (ConfigReloadPending || pgq_walsenders_exhausted())))
+			(!is_taking_over &&
+			 (pgq_walsenders_exhausted() || (RecoveryInProgress() && ConfigReloadPending))))
 			proc_exit(0);
 		if (!has_sent_news && !RecoveryInProgress())
 		{
