@@ -178,11 +178,17 @@ like_eventually(
 	qr/n1: could not follow the next leader: n3/,
 	'a member that would reject all others degrades the cluster');
 is(verifying_members(), 3, '... and verification stays on');
-set_hosts("shop.example $shop.missing $shop", "* $own");
-like_eventually(
-	sub { $cluster->ask($n2, $problems) },
-	qr/n3: could not be restarted: .*pg_hosts.conf cannot be used/,
-	'so does a line with which the server could not start');
+
+for my $line ("shop.example $shop.missing $shop", "* $shop $shop")
+{
+	set_hosts("* $own");    # a failed reload would keep the previous fault
+	$cluster->wait_for_health;
+	set_hosts($line, "* $own");
+	like_eventually(
+		sub { $cluster->ask($n2, $problems) },
+		qr/n3: could not be restarted: .*pg_hosts.conf cannot be used/,
+		'so does a line with which the server could not start');
+}
 set_hosts();
 $cluster->wait_for_health;
 

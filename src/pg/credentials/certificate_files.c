@@ -242,8 +242,24 @@ pgq_certificate_set_guc_defaults(void)
 bool
 pgq_certificate_read_hosts_file(List **lines)
 {
+	List	   *names = NIL;
+
 	*lines = NIL;
-	return !pgq_file_is_visible(HostsFileName) || load_hosts(lines, NULL) != HOSTSFILE_LOAD_FAILED;
+	if (pgq_file_is_visible(HostsFileName) && load_hosts(lines, NULL) == HOSTSFILE_LOAD_FAILED)
+		return false;
+
+	/* PostgreSQL rejects a repeated name only when it initializes SSL. */
+	foreach_ptr(HostsLine, line, *lines)
+		names = list_concat(names, line->hostnames);
+	foreach_ptr(char, name, names)
+	{
+		for (int i = 0; i < foreach_current_index(name); i++)
+		{
+			if (pg_strcasecmp(list_nth(names, i), name) == 0)
+				return false;
+		}
+	}
+	return true;
 }
 
 /*
