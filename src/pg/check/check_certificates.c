@@ -118,14 +118,16 @@ static uint64
 hash_ssl_files(void)
 {
 	static const char *const settings[] = {"ssl_cert_file", "ssl_ca_file", "ssl_crl_file"};
-	static char text[65536];
+	size_t		size = 65536;
+	char	   *text = palloc(size);
 	uint64		hash = 0;
 
 	for (size_t i = 0; i < lengthof(settings); i++)
 	{
-		(void) pgq_file_read(GetConfigOption(settings[i], false, false), text, sizeof(text));
+		(void) pgq_file_read(GetConfigOption(settings[i], false, false), text, size);
 		hash = hash_bytes_extended((const unsigned char *) text, (int) strlen(text), hash);
 	}
+	pfree(text);
 	return hash;
 }
 
