@@ -50,6 +50,7 @@ typedef struct Login
 
 static Login spares[QUORUM_MAX_NODES];	/* in the order of the view's members */
 static Login fresh;				/* the last login to an expected leader */
+static bool in_progress;		/* some login may need further steps beside the stream */
 static QuorumView view;
 
 static void
@@ -155,12 +156,18 @@ read_view_as_voter(void)
 	return self != NULL && self->member.kind == QUORUM_VOTER;
 }
 
-/* Without a resolved address, libpq would look up the name while commits wait (hazard H81). */
+/*
+ * A member that does not stream yet may have just restarted, and would reject our proof.  Without a
+ * resolved address, libpq would look up the name while commits wait (hazard H81).
+ */
 static bool
 could_lead_next(const QuorumMemberView *member)
 {
-	return view.leader != QUORUM_NO_NODE && !member->is_leader && !member->is_self &&
-		member->heard && member->member.pg_port != 0 &&
+	QuorumReadObstacle obstacle = quorum_read_obstacle(&view, member);
+	bool		streams = obstacle == QUORUM_READS_FIT || obstacle == QUORUM_READS_EXCLUDED ||
+		quorum_read_obstacle_is_replay_lag(obstacle);
+
+	return streams && !member->is_self && !member->has_left && member->member.pg_port != 0 &&
 		pgq_shared->member_addresses[member - view.members].count > 0;
 }
 
@@ -186,7 +193,8 @@ review_spares(void)
 			begin_login(spare, member);
 	}
 	reload_time = PgReloadTime;
-	forget_login(&fresh);
+	if (!advance_login(&fresh))
+		forget_login(&fresh);
 }
 
 /* Timeout handler.  PostgreSQL has already set the latch, which is all that we need. */
@@ -201,7 +209,6 @@ pgq_spare_login_keep(void)
 {
 	static TimeoutId timer;
 	static uint64 review_at = 0;
-	static bool in_progress = false;
 	uint64		now = pgq_now_mono();
 
 	/* The commits of a failover go first, so a new process begins with a pause. */
@@ -217,7 +224,7 @@ pgq_spare_login_keep(void)
 	}
 	else if (!in_progress)
 		return;
-	in_progress = false;
+	in_progress = advance_login(&fresh);
 	for (int i = 0; i < QUORUM_MAX_NODES; i++)
 		in_progress |= advance_login(&spares[i]);
 	if (in_progress && !get_timeout_active(timer))
@@ -333,7 +340,11 @@ pgq_spare_login_take(const QuorumMember *leader, QuorumTerm term, PgqPromotionNe
 	usable = await_usable_login(spare, term, news);
 	conn = usable != NULL ? hand_over(usable) : NULL;
 	forget_login(spare);
-	forget_login(&fresh);
+
+	/* The leader would log a login that is abandoned halfway. */
+	in_progress = conn != NULL && fresh.conn != NULL && fresh.awaits_news;
+	if (!in_progress)
+		forget_login(&fresh);
 	return conn;
 }
 
