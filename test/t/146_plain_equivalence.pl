@@ -269,8 +269,8 @@ for my $layout (qw(packaged plain))
 		lines(timezone => 'Europe/Oslo', archive_mode => 'off', max_prepared_transactions => 5, work_mem => '12MB'));
 	control($tuned, 'restart');
 	wait_until('the restart', sub { (command_output('status', '-D', directory(1)))[1] =~ /^ healthy/ });
-	is( join(', ', warnings() =~ /^WARN (.*) differs: /mg),
-		'max_prepared_transactions, WAL archiving, TimeZone',
+	is( join(', ', sort +(warnings() =~ /^WARN (.*) differs: /mg)),
+		'TimeZone, WAL archiving, max_prepared_transactions',
 		'later edits take effect, and check reports those that a failover would expose');
 	replace_file(file($tuned, 'conf.d/host.conf'), lines(work_mem => $configuration{work_mem}));
 	control($tuned, 'restart');
