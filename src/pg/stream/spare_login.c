@@ -36,6 +36,7 @@
 #define CHECK_INTERVAL_US	UINT64CONST(1000000)
 #define RETRY_DOUBLINGS_MAX	8	/* of CHECK_INTERVAL_US; the other server logs each failure */
 #define FRESH_US			UINT64CONST(2000000)
+#define REPEAT_US			UINT64CONST(100000)
 #define CONNECT_US			(PGQ_STREAM_CONNECT_MS * UINT64CONST(1000))
 
 typedef struct Login
@@ -265,14 +266,14 @@ receive_news(Login *login, QuorumTerm term, PgqPromotionNews *news)
 }
 
 /*
- * Wait until one of the two logins can be used, and return it.  Returns NULL if none can.  If the
- * fresh one has failed, the spare one gets only a round trip, because it may be dead.
+ * Wait until one of the two logins can be used, and return it.  Returns NULL if none can.  The
+ * fresh one may be refused for lack of a walsender, so it is repeated while the spare one is open.
  */
 static Login *
-await_usable_login(Login *spare, QuorumTerm term, PgqPromotionNews *news)
+await_usable_login(const QuorumMemberView *leader, QuorumTerm term, PgqPromotionNews *news)
 {
+	Login	   *spare = spare_of(leader);
 	uint64		deadline = pgq_now_mono() + CONNECT_US;
-	uint64		spare_deadline = pgq_now_mono() + pgq_round_trips_us(1);
 
 	for (;; pgq_stream_sleep(1))
 	{
@@ -282,8 +283,10 @@ await_usable_login(Login *spare, QuorumTerm term, PgqPromotionNews *news)
 			return spare;
 		if (receive_news(&fresh, term, news))
 			return &fresh;
-		if (fresh.conn == NULL && (!check_login(spare) || pgq_now_mono() >= spare_deadline))
+		if (fresh.conn == NULL && (!check_login(spare) || pgq_now_mono() > deadline))
 			return NULL;
+		if (fresh.conn == NULL && pgq_now_mono() - fresh.since > REPEAT_US)
+			begin_login(&fresh, leader);
 		if (check_login(&fresh) && (!fresh.awaits_news || pgq_now_mono() > deadline))
 			return &fresh;
 
@@ -337,7 +340,7 @@ pgq_spare_login_take(const QuorumMember *leader, QuorumTerm term, PgqPromotionNe
 		begin_login(&fresh, member);
 	}
 	fresh.awaits_news &= knows_spare_logins(member);
-	usable = await_usable_login(spare, term, news);
+	usable = await_usable_login(member, term, news);
 	conn = usable != NULL ? hand_over(usable) : NULL;
 	forget_login(spare);
 
