@@ -40,13 +40,13 @@ sub create_sample
 	return sql($cluster, "CREATE TABLE sample AS $samples{$rows}", 'CREATE TABLE filler (LIKE sample)');
 }
 
-sub fill
+sub inserts
 {
 	my ($cluster, $factor) = @_;
-	my $copies = 1 + int(($factor // 1) * $cluster->{megabytes} / $sample_megabytes);
-
-	return sql($cluster, ('INSERT INTO filler TABLE sample') x $copies);
+	return ('INSERT INTO filler TABLE sample') x (1 + int(($factor // 1) * $cluster->{megabytes} / $sample_megabytes));
 }
+
+sub fill { my ($cluster, $factor) = @_; return sql($cluster, inserts($cluster, $factor)) }
 
 sub reset_link_and_table
 {
@@ -113,16 +113,17 @@ sub set_for_members
 	return;
 }
 
+# Each insert commits by itself, unless $is_one_transaction is true.
 sub bulk_load
 {
-	my ($mbit) = @_;
+	my ($mbit, $is_one_transaction) = @_;
 
 	return (
 		before => sub {
 			set_for_members($_[0], 'quorum.stream_compression', 'on');
 			limit('in', $mbit, 2, 3);
 		},
-		run => \&fill,
+		run => $is_one_transaction ? sub { sql($_[0], 'BEGIN', inserts(@_), 'COMMIT') } : \&fill,
 		after => sub {
 			reset_link_and_table(@_);
 			set_for_members($_[0], 'quorum.stream_compression', 'DEFAULT');
@@ -230,7 +231,8 @@ sub with_rows
 
 our @all = (
 	with_rows('catch_up_100mbit', 'jsonb random', catch_up(mbit => 100)),
-	with_rows('load_100mbit', 'jsonb random', bulk_load(100)),
+	with_rows('load_100mbit', 'jsonb random', bulk_load(100, 1)),
+	with_rows('batches_100mbit', 'jsonb random', bulk_load(100, 0)),
 	with_rows('join_100mbit', 'jsonb random', copy(0, 100)),
 	with_rows('clone_100mbit', 'jsonb random', copy(1, 100)),
 	with_rows('catch_up_250ms', 'jsonb random', catch_up(ms => 250, is_steady => 1, factor => 2)),
