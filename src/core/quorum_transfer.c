@@ -202,13 +202,6 @@ come_to_rest(QuorumNode *node, QuorumUpdate *update)
 	quorum_close_gate(node, update);
 }
 
-static void
-poll_replay_position(QuorumNode *node)
-{
-	if (node->leading.heartbeat_at > node->now.mono + QUORUM_CATCH_UP_STEP_US)
-		node->leading.heartbeat_at = node->now.mono + QUORUM_CATCH_UP_STEP_US;
-}
-
 /*
  * Wait until the target has replayed the WAL that it has, or until the time for that is over (rule
  * T11).  Then begin to drain the sessions, unless the request was only to catch up, or the rest of
@@ -226,7 +219,7 @@ await_replay(QuorumNode *node, QuorumUpdate *update)
 	if (node->now.mono < transfer->catch_up_until && quorum_transfer_possible(node, index) &&
 		(too_long || !quorum_replay_is_current(peer->position.lsn, peer->replay_lsn)))
 	{
-		poll_replay_position(node);
+		quorum_poll_members(node, QUORUM_CATCH_UP_STEP_US);
 		return;
 	}
 	if (too_long)
@@ -327,7 +320,7 @@ quorum_transfer_tick(QuorumNode *node, QuorumUpdate *update)
 	if (peer != NULL && transfer->optional &&
 		quorum_transfer_awaits_replay(node, (int) (peer - node->peers)))
 	{
-		poll_replay_position(node);
+		quorum_poll_members(node, QUORUM_CATCH_UP_STEP_US);
 		if (node->now.mono >= transfer->replay_until || node->now.mono >= transfer->give_up_at)
 			give_up(node, update, QUORUM_REFUSAL_TARGET_BEHIND);
 		return;

@@ -537,14 +537,23 @@ measures(QuorumTime round_trip, int count)
 	return host.view.longest_link.round_trip_us;
 }
 
+static QuorumTime
+polling_interval(void)
+{
+	return host.node.leading.heartbeat_at - host.node.leading.heartbeat_sent;
+}
+
 static void
 measured_link(void)
 {
 	test_host_init(&host, 3);
-	test_lead(&host, 2000);
+	test_lead(&host, 3000);		/* more than node 2 acknowledges, so the gate stays shut */
 	test_claim(measures(300 * MS, 15) == 300 * MS && host.view.longest_link.member == 2,
 			   "a leader measures its longest link (D3)");
+	test_claim(!host.view.gate_open && polling_interval() == 75 * MS,
+			   "... polls it only four times in a round trip");
 	test_claim(measures(MS, 1) == MS, "... notices a shorter one at once");
+	test_claim(polling_interval() == 5 * MS, "... and then polls more often");
 	test_claim(measures(MS, 10) == MS && measures(800 * MS, 4) == MS,
 			   "... and does not take a stall for a long link");
 }
