@@ -27,7 +27,7 @@
 
 /*
  * The first acknowledgements of a stream wake the quorum worker, because the leader's gate waits
- * for its report.  Later ones travel with the heartbeats.
+ * for its report.  So do all on the target of a switchover.  Others travel with the heartbeats.
  */
 #define EAGER_ACKS	4
 
@@ -213,7 +213,7 @@ pgq_ack_record(const PgqTimelines *history, QuorumTerm term, XLogRecPtr flush)
 		advance_position(&report->acked_record_end, acked_record);
 	SpinLockRelease(&pgq_shared->stream_mutex);
 
-	if (advanced && acks < EAGER_ACKS)
+	if (advanced && (acks < EAGER_ACKS || pg_atomic_read_u32(&pgq_shared->taking_over) != 0))
 	{
 		acks++;
 		pgq_shmem_wake_worker();
