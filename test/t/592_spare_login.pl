@@ -47,10 +47,35 @@ sub hold_walsender
 	return $psql;
 }
 
+# Return how often these processes have gone to sleep.
+sub sleeps_of
+{
+	my $sum = 0;
+
+	$sum += (slurp_file("/proc/$_/status") =~ /^voluntary_ctxt_switches:\s*(\d+)/m)[0] for @_;
+	return $sum;
+}
+
 my ($standby, $other) = $cluster->followers;
 my @logins = $cluster->await_spare_logins($standby, 3);
 ok(!$cluster->seen_within(3, sub { "@{[ $cluster->spare_logins($standby) ]}" ne "@logins" }),
 	'each other standby keeps a login, despite idle_session_timeout');
+
+# A lost election wakes the spare walsenders without ending them.  So does a brief use of the last walsender.
+QuorumProcesses::suspend(@logins);
+my @brief = map { hold_walsender($standby, "pg_quorum_brief_$_") } 1 .. 3;
+$_->kill_kill for @brief;
+$cluster->wait_for_answer('free walsenders', $standby, 'SELECT count(*) FROM pg_stat_get_wal_senders()', 3);
+my $sleeps = sleeps_of(@logins);
+for my $pid (@logins)
+{
+	my $before = sleeps_of($pid);
+
+	kill 'CONT', $pid;
+	$cluster->wait_until('the walsender runs', sub { sleeps_of($pid) > $before });
+}
+ok(!$cluster->seen_within(2, sub { sleeps_of(@logins) > $sleeps + 100 }), 'spare walsenders do not wake each other');
+note 'they slept ', sleeps_of(@logins) - $sleeps, ' times';
 
 # ---- other clients ----
 

@@ -87,10 +87,11 @@ await_client(void)
 		bool		is_taking_over;
 		long		timeout_ms;
 
-		ResetLatch(MyLatch);
-		CHECK_FOR_INTERRUPTS();
-		ConditionVariableCancelSleep();
-		ConditionVariablePrepareToSleep(&pgq_shared->taking_over_cv);
+		/*
+		 * Reset the latch, process interrupts, and rejoin the wait list.  If we canceled the sleep
+		 * instead, PostgreSQL 15 would pass each wakeup on to the next spare walsender.
+		 */
+		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, 0, WAIT_EVENT_CLIENT_READ);
 		is_taking_over = pg_atomic_read_u32(&pgq_shared->taking_over) != 0;
 		if (pgq_proof_member_has_stream() ||
 			(!is_taking_over &&
