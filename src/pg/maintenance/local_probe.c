@@ -292,8 +292,9 @@ pgq_local_probe_run_all_tests(PgqProbeResult *result)
 {
 	inspect_startup_files();
 	pgq_local_probe_run_basic_tests(result);
+	result->cannot_start = result->restart_blocker[0] != '\0';
 	StartTransactionCommand();
-	if (result->restart_blocker[0] == '\0')
+	if (!result->cannot_start)
 		(void) test_role_settings(result->restart_blocker);
 	CommitTransactionCommand();
 	if (result->rewind_blocker[0] == '\0' && !pgq_shared->is_delayed &&

@@ -250,7 +250,7 @@ static bool
 switchover_would_disrupt_work(void)
 {
 	bool		occupied = !RecoveryInProgress() &&
-		(pgq_shared->probe_result.restart_blocker[0] != '\0' ||
+		(pgq_shared->probe_result.cannot_start ||
 		 pgq_features_rolling_restart_is_active() || pgq_logical_is_bound());
 
 	for (int i = 0; i < max_wal_senders && !occupied; i++)

@@ -233,8 +233,7 @@ has_tested_restart(const QuorumView *view, const QuorumFacts *facts)
 	if (missing == 0)
 		return false;
 	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	tested = pgq_shared->probe_result.started_at >= since &&
-		pgq_shared->probe_result.restart_blocker[0] == '\0';
+	tested = pgq_shared->probe_result.started_at >= since && !pgq_shared->probe_result.cannot_start;
 	LWLockRelease(pgq_shared->lock);
 	return tested;
 }
