@@ -61,7 +61,10 @@ is(ask(1, 'SHOW synchronous_standby_names'), 'reserve', 'the standby is still sy
 is(ask(1, 'INSERT INTO t VALUES (1) RETURNING id'), 1, '... and acknowledges a commit');
 is(ask(1, 'SHOW synchronized_standby_slots'), 'reserve', '... and subscribers wait for it') if $has_slot_list;
 
+append_to_file(directory(1) . '/pg_quorum.in_place', '');    # as while an upgrade analyzes the tables
 command_succeeds('a learner joins', 'join', place(3), @settings, '--kind=learner', "\@$token");
+ok(!-e directory(3) . '/pg_quorum.in_place', '... without the state of an upgrade on the leader');
+unlink directory(1) . '/pg_quorum.in_place';
 unlike(log_of(1), qr/terminating walsender/, '... and the standby stays connected');
 if ($has_slot_list)
 {
