@@ -555,6 +555,7 @@ static bool
 archive_history_files(void)
 {
 	char		name[MAXFNAMELEN];
+	TimeLineID	first = watch.tli > 1 ? 2 : pgq_archive_first_history_tli();
 
 	if (watch.archived.histories_tli >= watch.tli)
 		return false;
@@ -567,7 +568,7 @@ archive_history_files(void)
 	}
 	for (TimeLineID next = watch.pending_history_tli != 0 ? watch.pending_history_tli - 1 :
 		 watch.tli;
-		 next > Max(watch.archived.histories_tli, watch.tli > 1 ? 1 : 0); next--)
+		 next > watch.archived.histories_tli && next >= first; next--)
 	{
 		if (queue_history_file(next))
 			return false;

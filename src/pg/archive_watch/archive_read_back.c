@@ -77,8 +77,8 @@ static struct
 static struct
 {
 	TimeLineID	tli;
-	bool		is_stray;		/* it appeared after a failure, so this leader may have stored it in
-								 * a wrong place too */
+	bool		is_stray;		/* there is none, or it appeared after a failure, so this leader may
+								 * have stored it in a wrong place too */
 }			seen_history;
 
 static PgqArchiveReadResult result;
@@ -164,13 +164,23 @@ read_segment_once(XLogRecPtr lsn, bool *is_known)
 	return *is_known;
 }
 
+/*
+ * Return the first timeline whose history file we archive and read.  PostgreSQL has none for
+ * timeline 1, so only the verification needs that one, and pg_probackup crashes on it.
+ */
+TimeLineID
+pgq_archive_first_history_tli(void)
+{
+	return pgq_restore_command[0] != '\0' && !strstr(pgq_restore_command, "pg_probackup") ? 1 : 2;
+}
+
 /* Read the history files of the timelines "first" to "last".  Returns false on failure. */
 static bool
 read_history_files(TimeLineID first, TimeLineID last)
 {
 	char		name[MAXFNAMELEN];
 
-	for (TimeLineID tli = first; tli <= last; tli++)
+	for (TimeLineID tli = Max(first, pgq_archive_first_history_tli()); tli <= last; tli++)
 	{
 		TLHistoryFileName(name, tli);
 		if (!read_file(name, tli))
@@ -217,7 +227,8 @@ static void
 record_history_found(TimeLineID current)
 {
 	if (seen_history.tli != current)
-		seen_history.is_stray = result.state == PGQ_ARCHIVE_UNREADABLE || known.doubted_segments;
+		seen_history.is_stray = result.state == PGQ_ARCHIVE_UNREADABLE || known.doubted_segments ||
+			current < pgq_archive_first_history_tli();
 	seen_history.tli = current;
 	known.history_missing_since = 0;
 	known.doubted_segments = known.has_resent_history = false;
@@ -307,12 +318,14 @@ static void
 publish_result(void)
 {
 	bool		was_lasting = result.state == PGQ_ARCHIVE_UNREADABLE;
+	bool		has_read = test.history.count > 0 &&
+		(test.fetch_began_at != 0 || known.has_backup_segment || known.has_newest_segment);
 
 	strlcpy(result.file, test.failed_file, sizeof(result.file));
 	if (result.file[0] == '\0')
 	{
 		failing_since = 0;
-		result.state = test.fetch_began_at != 0 && known.history_missing_since == 0 ?
+		result.state = has_read && known.history_missing_since == 0 ?
 			PGQ_ARCHIVE_VERIFIED : PGQ_ARCHIVE_NOT_VERIFIED;
 	}
 	else

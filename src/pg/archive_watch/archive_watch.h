@@ -23,6 +23,7 @@ extern uint32 pgq_archive_command_hash(void);
 
 /* ---- archive_read_back.c ----------------------------------------------------------- */
 
+extern TimeLineID pgq_archive_first_history_tli(void);
 extern void pgq_archive_read_back_if_due(PgqArchiveProgress *archived, bool is_leader);
 
 #define PGQ_ARCHIVE_READ_HINT "Make sure that all members reach the same archive. " \
