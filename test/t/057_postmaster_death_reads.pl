@@ -45,7 +45,7 @@ my %reads = (
 	'a notice' => q{DO $$ BEGIN RAISE NOTICE '%', read_later(); END $$},
 	'a notice of a running query' => 'DO $$ BEGIN RAISE DEBUG $x$%$x$, pause(); PERFORM announce(word) FROM t; END $$',
 	'a nested query without a table' => q{DO $$ DECLARE w text := pause(); BEGIN
-		SELECT encode(lo_get(7777 + 0 * pg_backend_pid()), 'escape') INTO w; RAISE NOTICE '%', w; END $$},
+		SELECT encode(lo_get(7777 + 0 * pg_backend_pid()), 'escape') || '' INTO w; RAISE NOTICE '%', w; END $$},
 	'a nested write' => q{DO $$ DECLARE w text := pause(); BEGIN
 		INSERT INTO copied SELECT word FROM t RETURNING word INTO w; RAISE NOTICE '%', w; END $$});
 

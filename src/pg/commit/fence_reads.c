@@ -47,6 +47,7 @@ static bool error_is_judged = false;	/* the next error need not wait in the log 
 static const QueryDesc *confirmed_query = NULL;
 
 static bool is_client(void) pg_attribute_hot;
+static bool are_immutable(const List *expressions);
 static bool writes(const PlannedStmt *pstmt) pg_attribute_hot;
 static bool is_request(PlannedStmt *pstmt) pg_attribute_hot;
 static bool may_begin(const PlannedStmt *pstmt) pg_attribute_hot;
@@ -127,6 +128,37 @@ pgq_fence_confirm_read(void)
 		refuse_unconfirmed("read");
 }
 
+static bool
+is_immutable_call(Oid function, const List *arguments)
+{
+	return func_volatile(function) == PROVOLATILE_IMMUTABLE && are_immutable(arguments);
+}
+
+/* Like !contain_mutable_functions(), whose general walk adds 5 % to a trivial query. */
+static bool
+are_immutable(const List *expressions)
+{
+	ListCell   *cell;
+
+	foreach(cell, expressions)
+	{
+		Node	   *node = lfirst(cell);
+		bool		is_immutable;
+
+		if (IsA(node, TargetEntry))
+			node = (Node *) ((TargetEntry *) node)->expr;
+		if (IsA(node, OpExpr))
+			is_immutable = is_immutable_call(((OpExpr *) node)->opfuncid, ((OpExpr *) node)->args);
+		else if (IsA(node, FuncExpr))
+			is_immutable = is_immutable_call(((FuncExpr *) node)->funcid, ((FuncExpr *) node)->args);
+		else
+			is_immutable = IsA(node, Const) || IsA(node, Param) || !contain_mutable_functions(node);
+		if (!is_immutable)
+			return false;
+	}
+	return true;
+}
+
 /*
  * Return true if a function runs this query, and it merely applies immutable built-in functions to
  * its parameters.  Such a query reads nothing, so it needs no check.
@@ -140,7 +172,7 @@ pgq_fence_is_nested_computation(const PlannedStmt *pstmt)
 	return depth > 0 && pstmt->relationOids == NIL && pstmt->invalItems == NIL &&
 		pstmt->subplans == NIL && IsA(plan, Result) && plan->lefttree == NULL &&
 		plan->qual == NIL && ((const Result *) plan)->resconstantqual == NULL &&
-		!contain_mutable_functions((Node *) plan->targetlist);
+		are_immutable(plan->targetlist);
 }
 
 /*
