@@ -215,13 +215,19 @@ make_links(const ControlFileData *control)
 	sync_directories(&kept);
 }
 
-/* The links of an earlier start remain if the server has only waited as a standby since. */
+/*
+ * The links of an earlier start remain if the server has only waited as a standby since.
+ *
+ * With archive_mode = always, the barrier in forget_replaced_files() would make the promotion wait
+ * for a running archive_command.
+ */
 static void
 renew_links(void *unused)
 {
 	ControlFileData control;
 	KeptFiles	kept;
 	bool		may_keep = pgq_shared->boot_membership != PGQ_NO_MEMBER &&
+		XLogArchiveMode != ARCHIVE_MODE_ALWAYS &&
 		pgq_controlfile_read(DataDir, &control) && !pgq_file_exists(BACKUP_LABEL_FILE);
 
 	if (may_keep && read_list(&kept) && kept.checkpoint == control.checkPoint &&
