@@ -34,4 +34,8 @@ change('quorum.restore_command', $read, qr/is up to date$/m);
 $cluster->wait_until('the history file', sub { $archive->has('00000001.history') });
 pass('other archives get one');
 
+unlink "$archive->{files}/00000001.history" or die "00000001.history: $!";
+change('archive_command', "$archive->{command} %p %f # pg_probackup archive-push", qr/is up to date$/m);
+ok(!$archive->has('00000001.history'), 'it is not sent to pg_probackup if only archive_command names that tool');
+
 done_testing();

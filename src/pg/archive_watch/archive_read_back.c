@@ -171,7 +171,8 @@ read_segment_once(XLogRecPtr lsn, bool *is_known)
 TimeLineID
 pgq_archive_first_history_tli(void)
 {
-	return pgq_restore_command[0] != '\0' && !strstr(pgq_restore_command, "pg_probackup") ? 1 : 2;
+	return pgq_restore_command[0] != '\0' && !strstr(pgq_restore_command, "pg_probackup") &&
+		!strstr(XLogArchiveCommand, "pg_probackup") ? 1 : 2;
 }
 
 /* Read the history files of the timelines "first" to "last".  Returns false on failure. */
