@@ -69,7 +69,10 @@ pgq_copy_progress_stalled_seconds(PgqCopyProgress *progress, pid_t pid)
 	if (now - progress->sampled_at < SAMPLE_INTERVAL_US)
 		return 0;
 	progress->sampled_at = now;
-	activity = pgq_process_context_switches(pid, &state) + final_wal_activity(progress->directory);
+	activity = pgq_process_context_switches(pid, &state);
+	if (activity == 0)
+		return 0;				/* the kernel does not count them, as in gVisor */
+	activity += final_wal_activity(progress->directory);
 
 	/* A program that is runnable or waits for the local disk does not wait for its source. */
 	if (progress->active_at != 0 && activity == progress->activity && state != 'R' && state != 'D')

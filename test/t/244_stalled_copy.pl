@@ -2,6 +2,7 @@
 
 use QuorumTest;
 use QuorumByCommand qw(:DEFAULT must);
+use QuorumPreload;
 use QuorumProcesses;
 
 sub pid_where { return ask(1, "SELECT pid FROM pg_stat_activity WHERE $_[0]") }
@@ -31,6 +32,31 @@ sub hang { return QuorumProcesses::suspend($_[0]) }
 
 must('pg_quorum', 'init', '--initdb', place(1), @settings, qw(--allow=127.0.0.1/32 --set=log_statement=all),
 	"--token-file=$token");
+
+# Hide the context switches, and let a minute pass after the second attempt to read them.
+{
+	local $ENV{LD_PRELOAD} =
+	  QuorumPreload::library('no_switches', QuorumPreload::clock_code(<<'C', 0, 'samples >= 2 ? 60 : 0'));
+#include <fnmatch.h>
+static int samples;
+void *fopen(const char *path, const char *mode)
+{
+	if (fnmatch("/proc/[0-9]*/status", path, 0) == 0)
+	{
+		path = "/dev/null";
+		if (++samples == 5)
+			(void) !write(2, "fifth sample\n", 13);
+	}
+	return ((void *(*)(const char *, const char *)) dlsym(RTLD_NEXT, "fopen"))(path, mode);
+}
+C
+	my @join = ('pg_quorum', 'join', place(3), @settings, qw(--kind=learner --max-rate=100k), "\@$token");
+	my $command = IPC::Run::start(\@join, '<', \'', '>&', \my $said, IPC::Run::timeout(300));
+
+	wait_until('five samples', sub { $command->pump_nb; ($said // '') =~ /fifth sample|no progress/ });
+	$command->kill_kill;
+	unlike($said, qr/no progress/, 'a slow copy continues if the kernel counts no context switches');
+}
 like(
 	copy_with(\&hang, 'join', place(2), @settings, '--kind=learner', "\@$token"),
 	qr/no progress for 45 s.*^copying n1 .*is now a learner\nsuccess\z/ms,
