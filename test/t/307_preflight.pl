@@ -66,9 +66,12 @@ unlink $label;
 $cluster->leader->safe_psql('postgres',
 	q{ALTER DATABASE template1 SET timezone = 'UTC'; UPDATE pg_db_role_setting SET setconfig = '{TimeZone=Old/Edo}' WHERE setdatabase = 1}
 );
-like(check(), qr{has TimeZone = \W+Old/Edo\W+ which is invalid}, 'the time zone of a database is gone: likewise');
+like(
+	check(),
+	qr{cannot apply a setting of a database.*has TimeZone = \W+Old/Edo\W+ which is invalid}s,
+	'the time zone of a database is gone: check says so');
 $cluster->leader->safe_psql('postgres', 'ALTER DATABASE template1 RESET ALL');
-unlike(check(), qr/would fail to start if/, '... until the setting is removed');
+unlike(check(), qr/cannot apply|would fail to start if/, '... until the setting is removed');
 
 # ---- invalid settings that are pending a restart -------------------------------------------------
 

@@ -279,6 +279,7 @@ pgq_local_probe_run_basic_tests(PgqProbeResult *result)
 
 	if (error != NULL)
 		strlcpy(result->restart_blocker, error->message, QUORUM_REASON_SIZE);
+	result->cannot_start = result->restart_blocker[0] != '\0';
 	if (pgq_shared->is_delayed || pgq_rejoin_meets_rewind_requirements(result->rewind_blocker))
 		result->rewind_blocker[0] = '\0';
 	if (!pgq_auto_clone || pgq_clone_possible(result->clone_blocker))
@@ -292,7 +293,6 @@ pgq_local_probe_run_all_tests(PgqProbeResult *result)
 {
 	inspect_startup_files();
 	pgq_local_probe_run_basic_tests(result);
-	result->cannot_start = result->restart_blocker[0] != '\0';
 	StartTransactionCommand();
 	if (!result->cannot_start)
 		(void) test_role_settings(result->restart_blocker);
