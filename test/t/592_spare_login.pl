@@ -75,7 +75,9 @@ for my $pid (@logins)
 	$cluster->wait_until('the walsender runs', sub { sleeps_of($pid) > $before });
 }
 ok(!$cluster->seen_within(2, sub { sleeps_of(@logins) > $sleeps + 100 }), 'spare walsenders do not wake each other');
-note 'they slept ', sleeps_of(@logins) - $sleeps, ' times';
+$sleeps = sleeps_of(@logins);
+$cluster->leader->safe_psql('postgres', "CREATE TABLE t ();\n" . "INSERT INTO t DEFAULT VALUES;\n" x 500);
+cmp_ok(sleeps_of(@logins) - $sleeps, '<', 200, '... and sleep through commits');
 
 # ---- other clients ----
 

@@ -207,6 +207,18 @@
 #define pgq_walsenders_exhausted()	(ProcGlobal->walsenderFreeProcs == NULL)
 #endif
 
+/* Before 16, each flush of WAL wakes every walsender that has published a latch, even an idle one. */
+#if PG_VERSION_NUM >= 160000
+#define pgq_walsender_publish_latch(published)	((void) 0)
+#else
+#define pgq_walsender_publish_latch(published) \
+	do { \
+		SpinLockAcquire(&MyWalSnd->mutex); \
+		MyWalSnd->latch = (published); \
+		SpinLockRelease(&MyWalSnd->mutex); \
+	} while (0)
+#endif
+
 /* Since PostgreSQL 18, walrcv_disconnect() releases a descriptor that the login has counted. */
 #if PG_VERSION_NUM >= 180000
 #define pgq_walrcv_count_connection()	ReserveExternalFD()

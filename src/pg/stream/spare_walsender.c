@@ -17,6 +17,7 @@
 #include "libpq/pqformat.h"
 #include "miscadmin.h"
 #include "postmaster/interrupt.h"
+#include "replication/walsender_private.h"
 #include "storage/ipc.h"
 #include "storage/proc.h"
 #include "utils/backend_status.h"
@@ -129,7 +130,9 @@ spare_flush(void)
 	if (!is_ready || result != 0)
 		return result;
 	is_ready = false;
+	pgq_walsender_publish_latch(NULL);
 	await_client();
+	pgq_walsender_publish_latch(MyLatch);
 	pq_startmsgread();
 	type = pq_peekbyte();
 	pq_endmsgread();
