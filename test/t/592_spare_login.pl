@@ -108,26 +108,17 @@ system_or_bail(qw(sed -i 1d), $rules);
 
 # ---- a failover among five voters ----
 
-# A new login now takes longer than the election.
+# A new login now takes longer than the election.  It must not use the last walsender, which would end a spare one.
 my $old = $cluster->leader;
 my @standbys = $cluster->followers;
-my %before = map { $_ => 1 } map { $cluster->spare_logins($_) } @standbys;
 for my $node (@standbys)
 {
 	$node->append_conf('postgresql.conf',
-		"quorum.conninfo = '@{[ $cluster->conninfo('options=-cpost_auth_delay=3') ]}'");
-	$node->reload;
+		"max_wal_senders = 10\nquorum.conninfo = '@{[ $cluster->conninfo('options=-cpost_auth_delay=3') ]}'");
+	$node->restart;
 }
-my %spares;
-for my $node (@standbys)
-{
-	$cluster->wait_until(
-		'new spare logins',
-		sub {
-			3 == grep { !$before{$_} } $cluster->spare_logins($node);
-		});
-	$spares{$node} = [ $cluster->spare_logins($node) ];
-}
+streams_of($old, 4);
+my %spares = map { $_ => [ $cluster->await_spare_logins($_, 3) ] } @standbys;
 $cluster->kill_postmaster($old);
 my $leader = $cluster->wait_for_leader(not => $old);
 is_deeply(streams_of($leader, 3), $spares{$leader}, 'all standbys stream on their spare logins');
