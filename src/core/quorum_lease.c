@@ -16,6 +16,9 @@
  */
 #include "quorum_internal.h"
 
+/* More heartbeats would fill the initial TCP window of ten packets, and delay the answer. */
+#define POLLS_PER_ROUND_TRIP		4
+
 /* Reads that want to be confirmed make no more heartbeats than this. */
 #define QUORUM_CONFIRM_INTERVAL_US	500
 
@@ -209,4 +212,15 @@ quorum_confirm_soon(QuorumNode *node)
 		soon = node->now.mono;
 	if (soon < node->leading.heartbeat_at)
 		node->leading.heartbeat_at = soon;
+}
+
+/* Send the next heartbeat after this interval at the latest, or as soon as the links allow (D3). */
+void
+quorum_poll_members(QuorumNode *node, QuorumTime interval_us)
+{
+	QuorumTime	shortest = node->longest_link.round_trip_us / POLLS_PER_ROUND_TRIP;
+	QuorumTime	due = node->now.mono + (interval_us > shortest ? interval_us : shortest);
+
+	if (due < node->leading.heartbeat_at)
+		node->leading.heartbeat_at = due;
 }

@@ -207,7 +207,7 @@
 #define pgq_walsenders_exhausted()	(ProcGlobal->walsenderFreeProcs == NULL)
 #endif
 
-/* Before 16, each flush of WAL wakes every walsender that has published a latch, even an idle one. */
+/* Before 16, each WAL flush wakes every walsender that has published a latch, even an idle one. */
 #if PG_VERSION_NUM >= 160000
 #define pgq_walsender_publish_latch(published)	((void) 0)
 #else

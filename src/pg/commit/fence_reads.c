@@ -150,7 +150,8 @@ are_immutable(const List *expressions)
 		if (IsA(node, OpExpr))
 			is_immutable = is_immutable_call(((OpExpr *) node)->opfuncid, ((OpExpr *) node)->args);
 		else if (IsA(node, FuncExpr))
-			is_immutable = is_immutable_call(((FuncExpr *) node)->funcid, ((FuncExpr *) node)->args);
+			is_immutable = is_immutable_call(((FuncExpr *) node)->funcid,
+											 ((FuncExpr *) node)->args);
 		else
 			is_immutable = IsA(node, Const) || IsA(node, Param) || !contain_mutable_functions(node);
 		if (!is_immutable)
