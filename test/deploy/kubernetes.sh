@@ -356,6 +356,8 @@ has_new_pooler() { [ "$(pooler_id)" != "$1" ]; }
 stop_pooler_in_transaction()
 {
 	id=$(pooler_id)
+	# After a cut, the client may have resumed through the other pooler.
+	wait_until 60 'this pooler reaches the leader' logs_in "host=$release-pooler-0&port=6432"
 	in_pod $writer psql -X "$(printed_url pooled)&host=$release-pooler-0&port=6432" --set=ON_ERROR_STOP=1 -c BEGIN \
 		-c '\! touch /tmp/waiting; while [ -e /tmp/waiting ]; do sleep 0.1; done' -c 'SELECT pg_sleep(3)' -c COMMIT &
 	client=$!
