@@ -4,7 +4,7 @@
  *
  * It does not read what a history says about positions (timeline.c) or a segment holds
  * (walcopy.c), and does not decide when a promotion happens (promote.c).  What the
- * postmaster calls works there: plain system calls.  A failed read raises an error.
+ * postmaster calls works there: it needs no shared memory.  A failed read raises an error.
  *
  * Rules: R15 (form of a placeholder), R16 (what may be deleted, and what never),
  * V6, H41 (no gaps on a leader), H121 (there may be thousands).
@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "access/xlog_internal.h"
-#include "lib/qunique.h"
+#include "nodes/pg_list.h"
 #include "storage/fd.h"
 
 #include "base/files.h"
@@ -24,14 +24,6 @@
 #include "walfiles.h"
 
 #define SYNCED_ALONE_MAX	8		/* placeholders; more are synced all at once */
-
-/* Timelines that have something in pg_wal, each once, in order. */
-typedef struct TimelineList
-{
-	int			count;
-	int			room;
-	TimeLineID *tlis;
-} TimelineList;
 
 typedef enum WalFileKind
 {
@@ -41,31 +33,24 @@ typedef enum WalFileKind
 	WALFILE_PARTIAL				/* the archiver's copy of a segment that was left unfinished */
 } WalFileKind;
 
-static bool list_files(WalFileKind kind, TimelineList *list);
+static List *list_files(WalFileKind kind);
 static WalFileKind classify(const char *name, TimeLineID *tli);
-static bool list_has(const TimelineList *list, TimeLineID tli);
-static bool list_add(TimelineList *list, TimeLineID tli);
-static int	compare_timelines(const void *a, const void *b);
-static void list_order(TimelineList *list);
 static bool remove_history(TimeLineID tli, const char *why);
 static void remove_from(const char *directory, TimeLineID keep);
-static bool write_placeholders(const TimelineList *missing);
+static bool write_placeholders(const List *missing);
 static bool write_placeholder(const char *temp, TimeLineID tli, bool sync);
 static void name_placeholder_file(TimeLineID tli, char *temp);
 
 TimeLineID
 pgq_walfiles_newest(bool real_only)
 {
-	TimelineList list = {0};
-	TimeLineID	newest = 1;
+	List	   *list = list_files(WALFILE_HISTORY);
+	TimeLineID	newest;
 
-	if (!list_files(WALFILE_HISTORY, &list))
-		pgq_file_fail("read directory", XLOGDIR);
-	while (list.count > 0 && real_only && pgq_walfiles_is_placeholder(list.tlis[list.count - 1]))
-		list.count--;
-	if (list.count > 0)
-		newest = Max(newest, list.tlis[list.count - 1]);
-	free(list.tlis);
+	while (list != NIL && real_only && pgq_walfiles_is_placeholder(llast_oid(list)))
+		list = list_delete_last(list);
+	newest = list != NIL ? Max(llast_oid(list), 1) : 1;
+	list_free(list);
 	return newest;
 }
 
@@ -100,16 +85,21 @@ pgq_walfiles_placeholder(TimeLineID tli, char *text)
 bool
 pgq_walfiles_fill(TimeLineID last)
 {
-	TimelineList present = {0};
-	TimelineList missing = {0};
-	bool		filled = list_files(WALFILE_HISTORY, &present);
+	List	   *present = list_files(WALFILE_HISTORY);
+	List	   *missing = NIL;
+	int			next = 0;
+	bool		filled;
 
-	for (TimeLineID tli = 2; filled && tli <= last; tli++)
-		filled = list_has(&present, tli) || list_add(&missing, tli);
-	if (filled && missing.count > 0)
-		filled = write_placeholders(&missing) && pgq_directory_sync(XLOGDIR);
-	free(present.tlis);
-	free(missing.tlis);
+	for (TimeLineID tli = 2; tli <= last; tli++)
+	{
+		while (next < list_length(present) && list_nth_oid(present, next) < tli)
+			next++;
+		if (next == list_length(present) || list_nth_oid(present, next) != tli)
+			missing = lappend_oid(missing, tli);
+	}
+	filled = missing == NIL || (write_placeholders(missing) && pgq_directory_sync(XLOGDIR));
+	list_free(present);
+	list_free(missing);
 	return filled;
 }
 
@@ -123,39 +113,35 @@ pgq_walfiles_fill(TimeLineID last)
 void
 pgq_walfiles_clean(TimeLineID log_tli)
 {
-	TimelineList histories = {0};
-	TimelineList segments = {0};
+	List	   *histories = list_files(WALFILE_HISTORY);
+	List	   *segments = list_files(WALFILE_SEGMENT);
 	TimeLineID	newest = Max(log_tli, 1);
+	int			above = list_length(histories);
 	bool		removed = false;
 
-	if (list_files(WALFILE_HISTORY, &histories) && list_files(WALFILE_SEGMENT, &segments))
+	while (above > 0 && list_nth_oid(histories, above - 1) > newest)
+		above--;
+	for (int i = above; i < list_length(histories); i++)
 	{
-		int			above = histories.count;
+		TimeLineID	tli = list_nth_oid(histories, i);
 
-		while (above > 0 && histories.tlis[above - 1] > newest)
-			above--;
-		for (int i = above; i < histories.count; i++)
-		{
-			TimeLineID	tli = histories.tlis[i];
-
-			if (pgq_walfiles_is_placeholder(tli))
-				continue;
-			if (list_has(&segments, tli))
-				newest = tli;
-			else
-				removed |= remove_history(tli, "this server has no WAL of that timeline");
-		}
-		for (int i = above; i < histories.count; i++)
-		{
-			TimeLineID	tli = histories.tlis[i];
-
-			if (tli > newest && pgq_walfiles_is_placeholder(tli))
-				removed |= remove_history(tli, "it is a placeholder for a term without a leader, "
-											   "and no later timeline exists");
-		}
+		if (pgq_walfiles_is_placeholder(tli))
+			continue;
+		if (list_member_oid(segments, tli))
+			newest = tli;
+		else
+			removed |= remove_history(tli, "this server has no WAL of that timeline");
 	}
-	free(histories.tlis);
-	free(segments.tlis);
+	for (int i = above; i < list_length(histories); i++)
+	{
+		TimeLineID	tli = list_nth_oid(histories, i);
+
+		if (tli > newest && pgq_walfiles_is_placeholder(tli))
+			removed |= remove_history(tli, "it is a placeholder for a term without a leader, "
+									  "and no later timeline exists");
+	}
+	list_free(histories);
+	list_free(segments);
 	if (removed)
 		(void) pgq_directory_sync(XLOGDIR);
 }
@@ -180,19 +166,22 @@ pgq_walfiles_forget_above(TimeLineID keep)
 	(void) pgq_directory_sync(XLOGDIR);
 }
 
-/* False when memory ran out: then know nothing. */
-static bool
-list_files(WalFileKind kind, TimelineList *list)
+/* Return the timelines that have such a file in pg_wal, as a sorted OID list without duplicates. */
+static List *
+list_files(WalFileKind kind)
 {
+	List	   *list = NIL;
+
 	foreach_dir_entry(entry, XLOGDIR)
 	{
 		TimeLineID	tli;
 
-		if (classify(entry->d_name, &tli) == kind && !list_add(list, tli))
-			return false;
+		if (classify(entry->d_name, &tli) == kind)
+			list = lappend_oid(list, tli);
 	}
-	list_order(list);
-	return true;
+	list_sort(list, list_oid_cmp);
+	list_deduplicate_oid(list);
+	return list;
 }
 
 static WalFileKind
@@ -212,48 +201,6 @@ classify(const char *name, TimeLineID *tli)
 	if (IsPartialXLogFileName(name))
 		return WALFILE_PARTIAL;
 	return WALFILE_OTHER;
-}
-
-static bool
-list_has(const TimelineList *list, TimeLineID tli)
-{
-	return list->count > 0 &&
-		bsearch(&tli, list->tlis, list->count, sizeof(TimeLineID), compare_timelines) != NULL;
-}
-
-static int
-compare_timelines(const void *a, const void *b)
-{
-	TimeLineID	one = *(const TimeLineID *) a;
-	TimeLineID	other = *(const TimeLineID *) b;
-
-	return (one > other) - (one < other);
-}
-
-static void
-list_order(TimelineList *list)
-{
-	if (list->count == 0)
-		return;
-	qsort(list->tlis, list->count, sizeof(TimeLineID), compare_timelines);
-	list->count = (int) qunique(list->tlis, list->count, sizeof(TimeLineID), compare_timelines);
-}
-
-static bool
-list_add(TimelineList *list, TimeLineID tli)
-{
-	if (list->count == list->room)
-	{
-		int			room = list->room == 0 ? 64 : 2 * list->room;
-		TimeLineID *tlis = realloc(list->tlis, room * sizeof(TimeLineID));
-
-		if (tlis == NULL)
-			return false;
-		list->tlis = tlis;
-		list->room = room;
-	}
-	list->tlis[list->count++] = tli;
-	return true;
 }
 
 static bool
@@ -309,25 +256,25 @@ remove_from(const char *directory, TimeLineID keep)
  * is synced alone, for the file system may have much to write that has nothing to do with them.
  */
 static bool
-write_placeholders(const TimelineList *missing)
+write_placeholders(const List *missing)
 {
-	bool		few = missing->count <= SYNCED_ALONE_MAX;
+	bool		few = list_length(missing) <= SYNCED_ALONE_MAX;
 	bool		written = true;
 	char		temp[MAXPGPATH];
 	char		path[MAXPGPATH];
 
-	for (int i = 0; written && i < missing->count; i++)
+	for (int i = 0; written && i < list_length(missing); i++)
 	{
-		name_placeholder_file(missing->tlis[i], temp);
-		written = write_placeholder(temp, missing->tlis[i], few);
+		name_placeholder_file(list_nth_oid(missing, i), temp);
+		written = write_placeholder(temp, list_nth_oid(missing, i), few);
 	}
 	if (written && !few)
 		written = pgq_file_system_sync(XLOGDIR);
 
-	for (int i = 0; i < missing->count; i++)
+	for (int i = 0; i < list_length(missing); i++)
 	{
-		name_placeholder_file(missing->tlis[i], temp);
-		TLHistoryFilePath(path, missing->tlis[i]);
+		name_placeholder_file(list_nth_oid(missing, i), temp);
+		TLHistoryFilePath(path, list_nth_oid(missing, i));
 
 		/* one that has come meanwhile wins: it may be a real history */
 		if (written && link(temp, path) != 0 && errno != EEXIST)
