@@ -29,6 +29,7 @@
 #include "base/files.h"
 #include "base/replication_message.h"
 #include "base/shmem.h"
+#include "base/try_catch.h"
 #include "follow_leader.h"
 #include "segment_fetch.h"
 #include "wal/walfiles.h"
@@ -38,6 +39,7 @@
 
 typedef struct SegmentTransfer
 {
+	const QuorumMember *member;
 	TimeLineID	tli;
 	XLogSegNo	segno;
 	int			fd;				/* file to write */
@@ -46,8 +48,8 @@ typedef struct SegmentTransfer
 } SegmentTransfer;
 
 static bool fetch_segment_from_member(const QuorumMember *member, const char *name);
-static void try_transfer(const QuorumMember *member, SegmentTransfer *transfer);
-static void stream_segment_to_file(const QuorumMember *member, SegmentTransfer *transfer);
+static void try_transfer(SegmentTransfer *transfer);
+static void stream_segment_to_file(void *argument);
 static void receive_segment(WalReceiverConn *conn, SegmentTransfer *transfer);
 
 /*
@@ -87,9 +89,9 @@ int
 pgq_fetch_partial_wal_segment_to_fd(const QuorumMember *member, TimeLineID tli, XLogSegNo segno,
 									int fd)
 {
-	SegmentTransfer transfer = {tli, segno, fd, true, -1};
+	SegmentTransfer transfer = {member, tli, segno, fd, true, -1};
 
-	try_transfer(member, &transfer);
+	try_transfer(&transfer);
 	return transfer.received;
 }
 
@@ -97,7 +99,7 @@ pgq_fetch_partial_wal_segment_to_fd(const QuorumMember *member, TimeLineID tli, 
 static bool
 fetch_segment_from_member(const QuorumMember *member, const char *name)
 {
-	SegmentTransfer transfer = {.received = -1};
+	SegmentTransfer transfer = {.member = member, .received = -1};
 	char		path[MAXPGPATH];
 	bool		fetched;
 
@@ -106,7 +108,7 @@ fetch_segment_from_member(const QuorumMember *member, const char *name)
 		return false;
 	XLogFromFileName(name, &transfer.tli, &transfer.segno, wal_segment_size);
 	snprintf(path, sizeof(path), XLOGDIR "/%s", name);
-	try_transfer(member, &transfer);
+	try_transfer(&transfer);
 	fetched = transfer.received == wal_segment_size && fsync(transfer.fd) == 0 &&
 		rename(FETCHED_FILE, path) == 0 && pgq_directory_sync(XLOGDIR);
 	close(transfer.fd);
@@ -120,38 +122,27 @@ fetch_segment_from_member(const QuorumMember *member, const char *name)
  * so that the caller can try the next member.
  */
 static void
-try_transfer(const QuorumMember *member, SegmentTransfer *transfer)
+try_transfer(SegmentTransfer *transfer)
 {
-	MemoryContext caller_context = CurrentMemoryContext;
-	MemoryContext fetch_context = AllocSetContextCreate(caller_context, "pg_quorum fetch", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext fetch_context = AllocSetContextCreate(CurrentMemoryContext, "pg_quorum fetch",
+														ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller_context = MemoryContextSwitchTo(fetch_context);
+	const ErrorData *error = pgq_try_catch(stream_segment_to_file, transfer);
+	char		name[MAXFNAMELEN];
 
-	MemoryContextSwitchTo(fetch_context);
-	PG_TRY();
-	{
-		stream_segment_to_file(member, transfer);
-	}
-	PG_CATCH();
-	{
-		ErrorData  *error;
-		char		name[MAXFNAMELEN];
-
-		MemoryContextSwitchTo(fetch_context);
-		error = CopyErrorData();
-		FlushErrorState();
-		XLogFileName(name, transfer->tli, transfer->segno, wal_segment_size);
-		ereport(DEBUG1,
-				(errmsg("%s cannot send WAL segment \"%s\": %s", member->name, name,
-						error->message)));
-	}
-	PG_END_TRY();
+	XLogFileName(name, transfer->tli, transfer->segno, wal_segment_size);
+	if (error != NULL)
+		ereport(DEBUG1, (errmsg("%s cannot send WAL segment \"%s\": %s",
+								transfer->member->name, name, error->message)));
 	MemoryContextSwitchTo(caller_context);
 	MemoryContextDelete(fetch_context);
 }
 
 /* Connect to the member and stream the segment into the file.  May raise an error. */
 static void
-stream_segment_to_file(const QuorumMember *member, SegmentTransfer *transfer)
+stream_segment_to_file(void *argument)
 {
+	SegmentTransfer *transfer = argument;
 	const bool	replication = true;	/* PGQ_WALRCV_CONNECT_ARGS() refers to these variables by
 									 * name */
 	const bool	logical = false;
@@ -159,7 +150,7 @@ stream_segment_to_file(const QuorumMember *member, SegmentTransfer *transfer)
 	const char *appname = "pg_quorum archive";
 	char	   *error = NULL;
 	char	  **err = &error;
-	char	   *conninfo = pgq_conninfo_for_wal_fetch(member, "pg_quorum archive", err);
+	char	   *conninfo = pgq_conninfo_for_wal_fetch(transfer->member, appname, err);
 	WalRcvStreamOptions options = {.logical = false,
 	.startpoint = transfer->segno * wal_segment_size};
 	WalReceiverConn *conn;

@@ -23,6 +23,7 @@
 #include "access/xlogrecord.h"
 
 #include "base/compat.h"
+#include "base/try_catch.h"
 #include "wal_buffer_read.h"
 
 #define CONTROL_SIZE_MAX	4096	/* upper bound for sizeof(XLogCtlData), which is under 1 kB */
@@ -123,26 +124,13 @@ is_page_for_lsn(const char *page, XLogRecPtr lsn)
 }
 
 /*
- * Return the address of XLogCtlData, or NULL on failure.  ShmemInitStruct() raises an error if the
- * size is not as expected; we catch it, because it would terminate the stream.
+ * Store the address of XLogCtlData in *control.  ShmemInitStruct() raises an error if the size is
+ * not as expected; the caller must catch it, because it would terminate the stream.
  */
-static const char *
-find_xlog_ctl(void)
+static void
+find_xlog_ctl(void *control)
 {
-	const char *volatile control = NULL;
-	MemoryContext memory = CurrentMemoryContext;
-
-	PG_TRY();
-	{
-		control = pgq_get_xlog_ctl();
-	}
-	PG_CATCH();
-	{
-		MemoryContextSwitchTo(memory);
-		FlushErrorState();
-	}
-	PG_END_TRY();
-	return control;
+	*(const char **) control = pgq_get_xlog_ctl();
 }
 
 /*
@@ -156,13 +144,14 @@ find_xlog_ctl(void)
 static const char *
 find_wal_buffers(XLogRecPtr lsn)
 {
-	const char *control = find_xlog_ctl();
+	const char *control = NULL;
+	bool		is_found = pgq_try_catch(find_xlog_ctl, &control) == NULL && control != NULL;
 	uintptr_t	lowest = (uintptr_t) control;
 	uintptr_t	highest = lowest + CONTROL_SIZE_MAX + LOCKS_SIZE_MAX + XLOG_BLCKSZ +
 		(Size) XLOGbuffers * sizeof(uint64);
 	Size		offset = lsn / XLOG_BLCKSZ % XLOGbuffers * XLOG_BLCKSZ;
 
-	for (Size at = 0; control != NULL && at < CONTROL_SIZE_MAX; at += sizeof(uintptr_t))
+	for (Size at = 0; is_found && at < CONTROL_SIZE_MAX; at += sizeof(uintptr_t))
 	{
 		uintptr_t	value = *(const uintptr_t *) (control + at);
 
