@@ -243,19 +243,15 @@ void
 pgq_receiver_connect(PgqReceiver *receiver, const QuorumMember *upstream)
 {
 	static uint64 refused_since = 0;
-	bool		replication pg_attribute_unused() = true;
-	bool		logical = false;
-	bool		must_use_password pg_attribute_unused() = false;
 	char		appname[NAMEDATALEN];
 	char	   *reason = NULL;
-	char	  **err = &reason;
-	char	   *text = pgq_conninfo_for_streaming_as_member(upstream, false, err);
+	char	   *text = pgq_conninfo_for_streaming_as_member(upstream, false, &reason);
 
 	if (text != NULL)
 	{
 		pgq_slot_name_for_node(pgq_shared->boot_node_id, appname);
 		pgq_stream_set_terminate_timeout(PGQ_STREAM_CONNECT_MS);
-		receiver->conn = (WalReceiverFunctions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(text));
+		receiver->conn = pgq_stream_conn_open(WalReceiverFunctions, appname, text, &reason);
 		pgq_stream_set_terminate_timeout(0);
 		if (receiver->conn == NULL)
 			pgq_follow_report_connect_failure(upstream, reason, &refused_since);

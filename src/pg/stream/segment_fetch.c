@@ -32,6 +32,7 @@
 #include "base/try_catch.h"
 #include "follow_leader.h"
 #include "segment_fetch.h"
+#include "stream.h"
 #include "wal/walfiles.h"
 
 #define FETCHED_FILE		PGQ_WALFILES_TEMP ".fetched"
@@ -143,24 +144,17 @@ static void
 stream_segment_to_file(void *argument)
 {
 	SegmentTransfer *transfer = argument;
-	const bool	replication = true;	/* PGQ_WALRCV_CONNECT_ARGS() refers to these variables by
-									 * name */
-	const bool	logical = false;
-	const bool	must_use_password = false;
 	const char *appname = "pg_quorum archive";
 	char	   *error = NULL;
-	char	  **err = &error;
-	char	   *conninfo = pgq_conninfo_for_wal_fetch(transfer->member, appname, err);
+	char	   *conninfo = pgq_conninfo_for_wal_fetch(transfer->member, appname, &error);
 	WalRcvStreamOptions options = {.logical = false,
 	.startpoint = transfer->segno * wal_segment_size};
 	WalReceiverConn *conn;
 
-	(void) replication;
-	(void) must_use_password;
 	options.proto.physical.startpointTLI = transfer->tli;
 	if (conninfo == NULL)
 		return;
-	conn = (WalReceiverFunctions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(conninfo));
+	conn = pgq_stream_conn_open(WalReceiverFunctions, appname, conninfo, &error);
 	if (conn == NULL)
 		return;
 	transfer->received = 0;

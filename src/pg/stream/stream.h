@@ -64,6 +64,8 @@ extern bool pgq_stream_conn_receive_or_detect_loss(const WalReceiverFunctionsTyp
 												   WalReceiverConn *conn, char **buffer,
 												   pgsocket *wait_fd, int *length);
 
+extern WalReceiverConn *pgq_stream_conn_open(const WalReceiverFunctionsType *functions,
+											 const char *appname, const char *conninfo, char **err);
 extern void pgq_stream_conn_close(void);
 
 /* ---- stream_fit.c ------------------------------------------------------- */

@@ -45,7 +45,6 @@ static WalReceiverConn *first_conn;	/* handle known to PostgreSQL; NULL before t
 static WalReceiverConn *current_conn;	/* connection that is open now; NULL if none */
 static PgqPromotionNews news;	/* of current_conn; each part is handed out once */
 
-static WalReceiverConn *connect_once(const char *appname, const char *conninfo, char **err);
 static long connect_retry_delay_ms(uint64 refused_since);
 static void set_current_connection(WalReceiverConn *conn);
 static bool wait_for_leader(QuorumMember *leader, QuorumTerm *term, uint64 deadline);
@@ -227,7 +226,9 @@ pgq_stream_conn_await_leader_and_connect(const char *appname, QuorumNodeId *sour
 
 			if (conninfo == NULL)
 				return NULL;
-			conn = connect_once(appname, conninfo, err);
+			pgq_stream_set_terminate_timeout(PGQ_STREAM_CONNECT_MS);
+			conn = pgq_stream_conn_open(real_functions, appname, conninfo, err);
+			pgq_stream_set_terminate_timeout(0);
 			pfree(conninfo);
 		}
 		if (conn != NULL)
@@ -271,18 +272,15 @@ connect_retry_delay_ms(uint64 refused_since)
 }
 
 /* Make one attempt to open a physical replication connection. */
-static WalReceiverConn *
-connect_once(const char *appname, const char *conninfo, char **err)
+WalReceiverConn *
+pgq_stream_conn_open(const WalReceiverFunctionsType *functions, const char *appname,
+					 const char *conninfo, char **err)
 {
 	bool		replication pg_attribute_unused() = true;
 	bool		logical = false;
 	bool		must_use_password pg_attribute_unused() = false;
-	WalReceiverConn *conn;
 
-	pgq_stream_set_terminate_timeout(PGQ_STREAM_CONNECT_MS);
-	conn = (real_functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(conninfo));
-	pgq_stream_set_terminate_timeout(0);
-	return conn;
+	return (functions->walrcv_connect) (PGQ_WALRCV_CONNECT_ARGS(conninfo));
 }
 
 /*
