@@ -51,22 +51,11 @@ typedef struct LeaderSlot
 	XLogRecPtr	restart_lsn;
 } LeaderSlot;
 
-/* State of the slot with the same name on this server. */
-typedef struct LocalSlot
-{
-	bool		exists;
-	bool		in_use;			/* active, or a logical slot; we must not touch it */
-	bool		invalidated;	/* or reserves no WAL: PostgreSQL 15 cannot tell the difference */
-	XLogRecPtr	restart_lsn;
-} LocalSlot;
-
 static bool should_exit(void);
 static void sync_slots_from_leader(void);
-static PGconn *connect_to_leader(const char *conninfo, uint64 until);
 static bool read_leader_slot(PGconn *conn, const char *name, LeaderSlot *slot);
 static void log_sync_failure(const char *reason);
 static void sync_local_slot(const char *name, const LeaderSlot *remote);
-static LocalSlot read_local_slot(const char *name);
 static void set_slot_restart_lsn(const char *name, XLogRecPtr lsn);
 
 /* ---- in the quorum worker ---- */
@@ -136,8 +125,15 @@ sync_slots_from_leader(void)
 
 	if (conninfo == NULL)
 		return;					/* there is no leader */
-	conn = connect_to_leader(conninfo, until);
-	for (char *name = strtok(names, PGQ_SLOT_SEPARATORS); conn != NULL && name != NULL;
+	conn = pgq_remote_connect(conninfo, until);
+	if (PQstatus(conn) != CONNECTION_OK)
+	{
+		if (!ShutdownRequestPending)
+			log_sync_failure(conn != NULL ? PQerrorMessage(conn) : "out of memory");
+		PQfinish(conn);
+		return;
+	}
+	for (char *name = strtok(names, PGQ_SLOT_SEPARATORS); name != NULL;
 		 name = strtok(NULL, PGQ_SLOT_SEPARATORS))
 	{
 		LeaderSlot	slot = {0};
@@ -150,19 +146,6 @@ sync_slots_from_leader(void)
 }
 
 /* ---- querying the leader ---- */
-
-static PGconn *
-connect_to_leader(const char *conninfo, uint64 until)
-{
-	PGconn	   *conn = pgq_remote_connect(conninfo, until);
-
-	if (PQstatus(conn) == CONNECTION_OK)
-		return conn;
-	if (!ShutdownRequestPending)
-		log_sync_failure(conn != NULL ? PQerrorMessage(conn) : "out of memory");
-	PQfinish(conn);
-	return NULL;
-}
 
 /*
  * Read the state of the named slot from the leader.  Returns false if the leader does not respond.
@@ -216,26 +199,32 @@ log_sync_failure(const char *reason)
 static void
 sync_local_slot(const char *name, const LeaderSlot *remote)
 {
-	LocalSlot	local = read_local_slot(name);
+	ReplicationSlot local = {0};
+	bool		exists = pgq_slots_copy(name, &local);
+
+	/* PostgreSQL 15 cannot tell this from a slot that reserves no WAL. */
+	bool		invalidated = exists && pgq_slot_is_invalidated(&local);
+	bool		in_use = exists && (!SlotIsPhysical(&local) || pgq_slot_active_pid(&local) != 0);
 	bool		reserves_wal = remote->exists && !XLogRecPtrIsInvalid(remote->restart_lsn);
 	XLogRecPtr	wanted;
 	PgqWalSpace space;
 
-	if (local.in_use || (remote->exists && !remote->physical))
+	if (in_use || (remote->exists && !remote->physical))
 		return;
 	pgq_wal_get_free_space_and_thresholds(&space);
-	if (local.invalidated && space.free_bytes < space.low_threshold)
+	if (invalidated && space.free_bytes < space.low_threshold)
 		return;					/* invalidated to free disk space; leave it so (rule O2) */
-	if (local.exists &&
-		(!remote->exists || (reserves_wal && local.invalidated) ||
-		 (remote->exists && !reserves_wal && !XLogRecPtrIsInvalid(local.restart_lsn))))
+	if (exists &&
+		(!remote->exists || (reserves_wal && invalidated) ||
+		 (remote->exists && !reserves_wal && !XLogRecPtrIsInvalid(local.data.restart_lsn))))
 	{
 		ReplicationSlotDrop(name, true);
-		local = (LocalSlot) {0};
+		exists = false;
+		local.data.restart_lsn = InvalidXLogRecPtr;
 	}
 	if (!remote->exists)
 		return;
-	if (!local.exists)
+	if (!exists)
 	{
 		pgq_slot_create_physical(name);
 		ReplicationSlotSave();
@@ -250,23 +239,8 @@ sync_local_slot(const char *name, const LeaderSlot *remote)
 	 * lacks, it will need to restart from an earlier position.
 	 */
 	wanted = Min(remote->restart_lsn, GetRedoRecPtr());
-	if (local.restart_lsn / wal_segment_size != wanted / wal_segment_size)
+	if (local.data.restart_lsn / wal_segment_size != wanted / wal_segment_size)
 		set_slot_restart_lsn(name, wanted);
-}
-
-static LocalSlot
-read_local_slot(const char *name)
-{
-	LocalSlot	local = {0};
-	ReplicationSlot slot;
-
-	if (!pgq_slots_copy(name, &slot))
-		return local;
-	local.exists = true;
-	local.in_use = !SlotIsPhysical(&slot) || pgq_slot_active_pid(&slot) != 0;
-	local.invalidated = pgq_slot_is_invalidated(&slot);
-	local.restart_lsn = slot.data.restart_lsn;
-	return local;
 }
 
 /*
