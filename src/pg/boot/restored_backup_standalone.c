@@ -165,6 +165,16 @@ write_restored_marker(void)
 	return pgq_directory_make(STATE_DIR) && pgq_file_replace(MARKER_FILE, text, strlen(text));
 }
 
+/* Append "line" to postgresql.auto.conf, and give its setting the same value for this start. */
+static bool
+store_and_apply(const char *name, const char *value, const char *line)
+{
+	if (!append_to_auto_conf(line))
+		return false;
+	SetConfigOption(name, value, PGC_POSTMASTER, PGC_S_FILE);
+	return true;
+}
+
 /*
  * Turn off the settings that tie this restored server to the original cluster, both in
  * postgresql.auto.conf and for the current start.  Values from the command line still take
@@ -183,31 +193,18 @@ disable_cluster_settings(void)
 {
 	const char *poolers = GetConfigOption("quorum.pgbouncer", true, false);
 
-	if (SyncRepStandbyNames != NULL && SyncRepStandbyNames[0] != '\0')
-	{
-		if (!append_to_auto_conf("synchronous_standby_names = ''\n"))
-			return false;
-		SetConfigOption("synchronous_standby_names", "", PGC_POSTMASTER, PGC_S_FILE);
-	}
-	if (XLogArchiveMode != ARCHIVE_MODE_OFF)
-	{
-		if (!append_to_auto_conf("archive_mode = 'off'\n"))
-			return false;
-		SetConfigOption("archive_mode", "off", PGC_POSTMASTER, PGC_S_FILE);
-	}
-	if (poolers != NULL && poolers[0] != '\0')
-	{
-		if (!append_to_auto_conf("quorum.pgbouncer = ''\n"))
-			return false;
-		SetConfigOption("quorum.pgbouncer", "", PGC_POSTMASTER, PGC_S_FILE);
-	}
-	if (max_logical_replication_workers != 0)
-	{
-		if (!append_to_auto_conf("max_logical_replication_workers = 0\n"))
-			return false;
-		SetConfigOption("max_logical_replication_workers", "0", PGC_POSTMASTER, PGC_S_FILE);
-	}
-	return true;
+	if (SyncRepStandbyNames != NULL && SyncRepStandbyNames[0] != '\0' &&
+		!store_and_apply("synchronous_standby_names", "", "synchronous_standby_names = ''\n"))
+		return false;
+	if (XLogArchiveMode != ARCHIVE_MODE_OFF &&
+		!store_and_apply("archive_mode", "off", "archive_mode = 'off'\n"))
+		return false;
+	if (poolers != NULL && poolers[0] != '\0' &&
+		!store_and_apply("quorum.pgbouncer", "", "quorum.pgbouncer = ''\n"))
+		return false;
+	return max_logical_replication_workers == 0 ||
+		store_and_apply("max_logical_replication_workers", "0",
+						"max_logical_replication_workers = 0\n");
 }
 
 /*
