@@ -24,6 +24,7 @@
 #include "base/program.h"
 #include "base/server_log_trim.h"
 #include "base/shmem.h"
+#include "core/quorum_members.h"
 #include "health/health.h"
 #include "blocking_tasks_and_probes.h"
 #include "rejoin/rejoin.h"
@@ -82,21 +83,19 @@ static bool
 find_follow_problem(QuorumMember *leader, char *reason)
 {
 	static QuorumView view;
+	const QuorumMemberView *found;
 	PgqStreamReport report;
 
 	if (!pgq_shmem_copy_view(&view) || view.leader == view.node_id)
 		return false;
 	report = pgq_shmem_get_stream();
 	memcpy(reason, report.reason, QUORUM_REASON_SIZE);
-	if (report.diverged_term != view.term && report.wal_missing_term != view.term)
+	found = quorum_view_find(&view, view.leader);
+	if (found == NULL ||
+		(report.diverged_term != view.term && report.wal_missing_term != view.term))
 		return false;
-	for (int i = 0; i < view.member_count; i++)
-	{
-		*leader = view.members[i].member;
-		if (leader->id == view.leader)
-			return reason[0] != '\0' && leader->pg_port != 0;
-	}
-	return false;
+	*leader = found->member;
+	return reason[0] != '\0' && leader->pg_port != 0;
 }
 
 /*

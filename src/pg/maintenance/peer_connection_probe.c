@@ -26,6 +26,7 @@
 #include "base/files.h"
 #include "base/program.h"
 #include "base/remote_query.h"
+#include "core/quorum_members.h"
 #include "credentials/certificate_files.h"
 #include "datadir/rejoin_data_files.h"
 #include "blocking_tasks_and_probes.h"
@@ -391,19 +392,14 @@ void
 pgq_connection_probe_rewind_source(void)
 {
 	static QuorumView view;
+	const QuorumMemberView *leader =
+		pgq_shmem_copy_view(&view) ? quorum_view_find(&view, view.leader) : NULL;
 	QuorumTerm	term;
 	char		reason[QUORUM_REASON_SIZE];
 
-	if (!pgq_shmem_copy_view(&view))
-		return;
-	for (int i = 0; i < view.member_count; i++)
-	{
-		const QuorumMember *member = &view.members[i].member;
-
-		if (member->id == view.leader && member->id != view.node_id &&
-			test_rewind(member, &term, reason) != PGQ_SOURCE_NO_LEADER)
-			pg_atomic_write_u32(&pgq_shared->rewind_source_term, term);
-	}
+	if (leader != NULL && view.leader != view.node_id &&
+		test_rewind(&leader->member, &term, reason) != PGQ_SOURCE_NO_LEADER)
+		pg_atomic_write_u32(&pgq_shared->rewind_source_term, term);
 }
 
 /* Log why an operation would fail, unless the previous probe found the same reason. */

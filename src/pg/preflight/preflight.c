@@ -41,7 +41,6 @@
 
 static PgqProgramOutcome run_trial_start(char *last_line);
 static bool check_all_settings(const ConfigVariable *changes, char *problem);
-static bool is_overridden_by_later_line(const ConfigVariable *setting);
 static bool check_setting_value(const ConfigVariable *setting, char *problem);
 static bool check_datadir_permissions(char *problem);
 
@@ -311,25 +310,14 @@ check_all_settings(const ConfigVariable *changes, char *problem)
 			return pgq_because(problem, "line %d of %s: %s", setting->sourceline,
 							   base_name(setting->filename ? setting->filename : ConfigFileName),
 							   setting->errmsg);
-		if (setting->name != NULL && !is_overridden_by_later_line(setting) &&
+		/* PostgreSQL validates only the last line for each parameter. */
+		if (setting->name != NULL && pgq_config_find_value(setting->next, setting->name) == NULL &&
 			!check_setting_value(setting, problem))
 			return false;
 	}
 	return pgq_preflight_check_setting_values(settings, changes, problem) &&
 		pgq_preflight_check_libs_and_ssl(settings, changes, problem) &&
 		check_next_hba_file(settings, problem);
-}
-
-/* Return true if a later line sets the same parameter.  PostgreSQL validates only the last one. */
-static bool
-is_overridden_by_later_line(const ConfigVariable *setting)
-{
-	for (const ConfigVariable *later = setting->next; later != NULL; later = later->next)
-	{
-		if (later->name != NULL && pg_strcasecmp(later->name, setting->name) == 0)
-			return true;
-	}
-	return false;
 }
 
 /*

@@ -426,17 +426,14 @@ pgq_follow_publish_rejoin_blocked_reason(QuorumTerm term, const char *reason)
 bool
 pgq_follow_find_leader(const QuorumView *view, QuorumMember *leader)
 {
-	if (view->leader == QUORUM_NO_NODE || view->leader == view->node_id || view->closed ||
+	const QuorumMemberView *found = quorum_view_find(view, view->leader);
+
+	if (found == NULL || view->leader == view->node_id || view->closed ||
 		view->removed || view->term < pg_atomic_read_u64(&pgq_shared->fence_term))
 		return false;
 
-	for (int i = 0; i < view->member_count; i++)
-	{
-		*leader = view->members[i].member;
-		if (leader->id == view->leader)
-			return leader->pg_port != 0;
-	}
-	return false;
+	*leader = found->member;
+	return leader->pg_port != 0;
 }
 
 /*

@@ -275,15 +275,11 @@ accept_archive_request(void)
 static XLogRecPtr
 end_of_timeline(TimeLineID tli, TimeLineID *next_tli)
 {
-	*next_tli = 0;
-	for (int i = 0; i + 1 < history->count; i++)
-	{
-		if (history->parts[i].tli != tli)
-			continue;
-		*next_tli = history->parts[i + 1].tli;
-		return history->parts[i].end;
-	}
-	return PG_UINT64_MAX;
+	const PgqTimelinePart *part = pgq_timeline_find(history, tli);
+	bool		has_ended = part != NULL && part != &history->parts[history->count - 1];
+
+	*next_tli = has_ended ? part[1].tli : 0;
+	return has_ended ? part->end : PG_UINT64_MAX;
 }
 
 /*
