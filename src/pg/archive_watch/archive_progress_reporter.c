@@ -92,7 +92,6 @@ static struct
 static int	status_dir_fd = -1;	/* see open_status_dir_inotify() */
 
 static int	open_status_dir_inotify(void);
-static void drain_inotify_events(int inotify_fd);
 static TimeLineID get_settled_timeline(void);
 static bool start_watching_timeline(TimeLineID tli);
 static bool wal_file_exists(const char *name);
@@ -157,13 +156,16 @@ update_progress(void)
 static void
 sleep_until_status_changes(int ms)
 {
+	char		events[4096];
+
 	(void) WaitLatchOrSocket(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH |
 							 (status_dir_fd >= 0 ? WL_SOCKET_READABLE : 0), status_dir_fd, ms,
 							 PG_WAIT_EXTENSION);
 	ResetLatch(MyLatch);
 	CHECK_FOR_INTERRUPTS();
 	pgq_reload_config_if_pending();
-	drain_inotify_events(status_dir_fd);
+	while (status_dir_fd >= 0 && read(status_dir_fd, events, sizeof(events)) > 0)
+		;
 }
 
 /*
@@ -227,15 +229,6 @@ open_status_dir_inotify(void)
 	if (inotify_fd >= 0)
 		close(inotify_fd);
 	return -1;
-}
-
-static void
-drain_inotify_events(int inotify_fd)
-{
-	char		buffer[4096];
-
-	while (inotify_fd >= 0 && read(inotify_fd, buffer, sizeof(buffer)) > 0)
-		;
 }
 
 /*

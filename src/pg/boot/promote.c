@@ -63,7 +63,6 @@ static bool log_level_check(PgqLogLevel *newval, void **extra, GucSource source)
 static void on_promotion(const char *message);
 static void guard_check(TimeLineID tli);
 static void let_clients_in(int code, Datum arg);
-static TimeLineID announced_timeline(const char *message);
 static LogReadiness prepare_log(void);
 static bool prepare_timeline(QuorumTerm term, char *why);
 static bool signal_promotion(char *why);
@@ -272,7 +271,10 @@ log_level_check(PgqLogLevel *newval, void **extra, GucSource source)
 static void
 on_promotion(const char *message)
 {
-	guard_check(announced_timeline(message));
+	const char *number = message != NULL ? message + strcspn(message, "0123456789") : "";
+
+	/* The message may be translated.  Its only number is the timeline; without one, we get 0. */
+	guard_check((TimeLineID) strtoul(number, NULL, 10));
 }
 
 /* Set *(bool *) is_complete, and if the WAL is complete, prepare the files for a new timeline. */
@@ -374,15 +376,4 @@ let_clients_in(int code, Datum arg pg_attribute_unused())
 		(void) ConditionVariableTimedSleep(&pgq_shared->taking_over_cv, CALM_LOOK_MS,
 										   PG_WAIT_EXTENSION);
 	ConditionVariableCancelSleep();
-}
-
-/* The message may be translated; its only number is the timeline.  0 when there is none. */
-static TimeLineID
-announced_timeline(const char *message)
-{
-	size_t		length = message == NULL ? 0 : strcspn(message, "0123456789");
-
-	if (message == NULL || message[length] == '\0')
-		return 0;
-	return (TimeLineID) strtoul(message + length, NULL, 10);
 }

@@ -22,6 +22,7 @@
 #include "miscadmin.h"
 #include "storage/fd.h"
 
+#include "base/files.h"
 #include "rejoin_data_files.h"
 
 /* Longest path, relative to the data directory, that fits into the tar header of a base backup. */
@@ -39,7 +40,6 @@ static const char *const backup_excluded_names[] = {
 static bool find_blocker_in_directory(const char *directory, bool writable, char *description);
 static bool is_excluded_from_backup(const char *directory, const char *name);
 static bool is_backup_blocker(const char *path, char *description);
-static bool describe_read_only_directory(const char *directory, char *description);
 static bool describe_unreadable_path(const char *path, char *description);
 
 /*
@@ -79,7 +79,8 @@ find_blocker_in_directory(const char *directory, bool writable, char *descriptio
 			continue;
 		snprintf(path, sizeof(path), "%s/%s", directory, entry->d_name);
 		found = writable ? is_backup_blocker(path, description) :
-			describe_read_only_directory(directory, description);
+			!pgq_because(description, "its owner has no write permission for directory \"%.100s\"",
+						 directory + 2);
 	}
 	closedir(dir);
 	return found;
@@ -118,15 +119,6 @@ is_backup_blocker(const char *path, char *description)
 			describe_unreadable_path(path, description);
 	else
 		return find_blocker_in_directory(path, (status.st_mode & S_IRWXU) == S_IRWXU, description);
-	return true;
-}
-
-/* Write the message for a directory without write permission.  Always returns true. */
-static bool
-describe_read_only_directory(const char *directory, char *description)
-{
-	snprintf(description, QUORUM_REASON_SIZE, "its owner has no write permission for directory \"%.100s\"",
-			 directory + 2);
 	return true;
 }
 

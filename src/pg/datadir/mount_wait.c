@@ -49,8 +49,7 @@
 #define TABLESPACES		"pg_tblspc"
 
 static void save_temp_only_list_at_exit(int code, Datum arg);
-static void save_temp_only_list_at_checkpoint(const char *message);
-static void save_temp_only_tablespace_list(void);
+static void save_temp_only_tablespace_list(const char *message);
 static bool tablespace_has_permanent_files(const char *oid);
 static bool directory_has_permanent_entry(const char *directory,
 										  bool (*is_permanent) (const char *path,
@@ -60,36 +59,18 @@ static bool is_permanent_file(const char *path, const char *name);
 static uint64 read_checkpoint_redo_lsn(void);
 
 /*
- * Arrange for TEMP_ONLY_FILE to be written after each checkpoint and at exit.  Must be called after
- * pgq_restart_init(): exit callbacks run in reverse order, and ours must run before the in-place
- * restart.
- */
-static void
-register_temp_only_callbacks(void)
-{
-	on_proc_exit(save_temp_only_list_at_exit, 0);
-	pgq_log_watch_register(PGQ_LOG_EVENT_CHECKPOINT_END, save_temp_only_list_at_checkpoint);
-}
-
-/*
  * on_proc_exit callback that writes TEMP_ONLY_FILE.  It runs only in the postmaster, because
  * children reset the inherited callbacks.
  */
 static void
 save_temp_only_list_at_exit(int code, Datum arg)
 {
-	save_temp_only_tablespace_list();
-}
-
-static void
-save_temp_only_list_at_checkpoint(const char *message)
-{
-	save_temp_only_tablespace_list();
+	save_temp_only_tablespace_list(NULL);
 }
 
 /* Rewrite TEMP_ONLY_FILE.  The file is removed if no tablespace qualifies or the write fails. */
 static void
-save_temp_only_tablespace_list(void)
+save_temp_only_tablespace_list(const char *message)
 {
 	uint64		redo_lsn = read_checkpoint_redo_lsn();	/* read before the scan, so that the WAL
 														 * covers files created during it */
@@ -256,7 +237,12 @@ pgq_wait_for_mounts(void)
 	char		reason[QUORUM_REASON_SIZE];
 	const PgqLink *missing;
 
-	register_temp_only_callbacks();
+	/*
+	 * Write TEMP_ONLY_FILE at exit and after each checkpoint.  This must follow pgq_restart_init():
+	 * exit callbacks run in reverse order, and ours must run before the in-place restart.
+	 */
+	on_proc_exit(save_temp_only_list_at_exit, 0);
+	pgq_log_watch_register(PGQ_LOG_EVENT_CHECKPOINT_END, save_temp_only_tablespace_list);
 	missing = find_unmounted_link();
 	if (missing == NULL || pgq_state_read(&hard, reason) != PGQ_MEMBER)
 		return;

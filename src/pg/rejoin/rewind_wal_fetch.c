@@ -45,7 +45,6 @@ typedef struct SegmentSearch
 	bool		any_unreachable;	/* a member that might have the segment did not respond */
 } SegmentSearch;
 
-static int	fetch_segments_backward(SegmentSearch *search, int batch_size);
 static bool fetch_segment(SegmentSearch *search);
 static bool fetch_from_member(SegmentSearch *search, const QuorumMember *member,
 							  XLogSegNo *missing_up_to);
@@ -68,7 +67,7 @@ pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *h
 	static int	batch_size = 1;
 	static SegmentSearch search;
 	TimeLineID	tli;
-	int			got;
+	int			got = 0;
 
 	if (result->missing_segment[0] == '\0')
 		return false;
@@ -92,7 +91,8 @@ pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *h
 	}
 	if (!pgq_timeline_load_from(&search.history, PARKED_XLOGDIR, journal->end.tli))
 		return false;
-	got = fetch_segments_backward(&search, batch_size);
+	for (; got < batch_size && search.segno > 0 && fetch_segment(&search); search.segno--)
+		got++;
 	free(search.history.parts);
 	if (got == 0)
 	{
@@ -107,23 +107,6 @@ pgq_rewind_fetch_missing_wal(const PgqJournal *journal, const QuorumHardState *h
 						   "quorum: fetched %d WAL segments that the rewind needs, up to \"%s\"",
 						   got, got, result->missing_segment)));
 	return true;
-}
-
-/*
- * Fetch up to batch_size segments, from search->segno downward, stopping at the first failure.
- * Returns the number that are now present.
- */
-static int
-fetch_segments_backward(SegmentSearch *search, int batch_size)
-{
-	int			got = 0;
-
-	while (got < batch_size && search->segno > 0 && fetch_segment(search))
-	{
-		got++;
-		search->segno--;
-	}
-	return got;
 }
 
 /*
