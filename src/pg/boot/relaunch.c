@@ -153,15 +153,10 @@ read_arguments(void)
 static void
 find_configured(GivenPaths *given)
 {
-	ConfigVariable *settings = NULL;
-	ConfigVariable *last = NULL;
-
-	(void) ParseConfigFile(ConfigFileName, true, NULL, 0, 0, DEBUG1, &settings, &last);
-	(void) ParseConfigFile(PG_AUTOCONF_FILENAME, false, NULL, 0, 0, DEBUG1, &settings, &last);
-	for (ConfigVariable *setting = settings; setting != NULL; setting = setting->next)
+	for (ConfigVariable *line = pgq_config_read_files(); line != NULL; line = line->next)
 	{
-		if (setting->name != NULL)	/* else an error */
-			note_beside(given, setting->name, setting->value);
+		if (line->name != NULL) /* else an error */
+			note_beside(given, line->name, line->value);
 	}
 }
 

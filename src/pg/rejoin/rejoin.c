@@ -684,17 +684,12 @@ remove_socket_locks(int code pg_attribute_unused(), Datum arg pg_attribute_unuse
 	foreach(cell, directories)
 	{
 		char		path[MAXPGPATH];
-		FILE	   *file;
-		int			pid = 0;
+		char		pid[32];
 
 		snprintf(path, sizeof(path), "%s/.s.PGSQL.%d.lock", (char *) lfirst(cell),
 				 PostPortNumber);
-		file = fopen(path, "r");
-		if (file == NULL)
-			continue;
-		if (fscanf(file, "%d", &pid) == 1 && pid == MyProcPid)
+		if (pgq_file_read(path, pid, sizeof(pid)) > 0 && atoi(pid) == MyProcPid)
 			(void) unlink(path);
-		fclose(file);
 	}
 }
 
