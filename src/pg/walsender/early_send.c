@@ -29,7 +29,6 @@
 #include "access/xlogrecovery.h"
 #include "miscadmin.h"
 #include "port/pg_bswap.h"
-#include "portability/instr_time.h"
 #include "replication/walsender_private.h"
 #include "storage/ipc.h"
 #include "utils/guc.h"
@@ -84,7 +83,7 @@ static bool flush_is_unreported = false;	/* a message was suppressed, and none s
 static uint64 seen_announcement;
 static XLogRecPtr known_record_start;	/* an LSN known to be the start of a record */
 static XLogRecPtr timed_flush_lsn;	/* LSN whose local flush is being timed; 0 if none */
-static instr_time timed_flush_start;
+static uint64 timed_flush_start;
 
 /*
  * Define quorum.early_wal.  Called from _PG_init() in the postmaster, before the GUC prefix is
@@ -243,14 +242,13 @@ wait_for_announced_commit(void)
 	static bool pending = false;
 	struct timespec delay = {0, RECORD_POLL_NS};
 	uint64		announced = pg_atomic_read_u64(&pgq_shared->early_send.announced_lsn);
-	instr_time	start,
-				now;
+	uint64		start;
 
 	pending = pending || announced > seen_announcement;
 	seen_announcement = announced;
 	if (!pending)
 		return false;
-	INSTR_TIME_SET_CURRENT(start);
+	start = pgq_now_mono();
 	while (GetXLogInsertRecPtr() <= announced)
 	{
 		if (!precise)
@@ -258,9 +256,7 @@ wait_for_announced_commit(void)
 		precise = true;
 		(void) nanosleep(&delay, NULL);
 		delay.tv_nsec *= 2;
-		INSTR_TIME_SET_CURRENT(now);
-		INSTR_TIME_SUBTRACT(now, start);
-		if (INSTR_TIME_GET_MICROSEC(now) >= RECORD_WAIT_US)
+		if (pgq_now_mono() - start >= RECORD_WAIT_US)
 			return false;
 	}
 	pending = false;
@@ -314,14 +310,10 @@ record_flush_duration(int64 duration)
 static void
 finish_flush_timing(void)
 {
-	instr_time	duration;
-
 	if (timed_flush_lsn == InvalidXLogRecPtr || GetFlushRecPtr(NULL) < timed_flush_lsn)
 		return;
-	INSTR_TIME_SET_CURRENT(duration);
-	INSTR_TIME_SUBTRACT(duration, timed_flush_start);
 	timed_flush_lsn = InvalidXLogRecPtr;
-	record_flush_duration((int64) INSTR_TIME_GET_MICROSEC(duration));
+	record_flush_duration((int64) (pgq_now_mono() - timed_flush_start));
 }
 
 /* ---- walsender side: sending ---- */
@@ -414,7 +406,7 @@ send_unflushed_wal(void)
 	{
 		/* The later records may belong to open transactions, which do not flush them. */
 		timed_flush_lsn = seen_announcement + 1;
-		INSTR_TIME_SET_CURRENT(timed_flush_start);
+		timed_flush_start = pgq_now_mono();
 	}
 }
 
