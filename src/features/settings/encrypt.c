@@ -68,13 +68,13 @@ xor_keystream(uint8 *text, size_t size, const uint8 *nonce, const PgqSecrets *se
 	explicit_bzero(block, sizeof(block));
 }
 
-/* Read the cluster secrets from the secret file, or raise an error. */
-static void
-load_cluster_secrets(PgqSecrets *secrets)
+/* Read the cluster secrets from a secret file, or raise an error. */
+void
+pgq_secrets_load_or_error(const char *path, PgqSecrets *secrets)
 {
 	PgqReport	report;
 
-	if (!pgq_secrets_load(pgq_secret_file, secrets, &report))
+	if (!pgq_secrets_load(path, secrets, &report))
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIG_FILE_ERROR),
 				 errmsg("%s", report.message)));
@@ -171,7 +171,7 @@ pgq_seal_string(PgqKeyPurpose purpose, const char *text)
 	size_t		size = strlen(text);
 	char	   *sealed = NULL;
 
-	load_cluster_secrets(&secrets);
+	pgq_secrets_load_or_error(pgq_secret_file, &secrets);
 	if (size + OVERHEAD_SIZE <= MAX_ENCRYPTED_SIZE)
 		sealed = pgq_secrets_format(&secrets, 0) == PGQ_SECRET_FORMAT_1 ?
 			encrypt_string(&secrets, text, size) : sign_string(&secrets, purpose, text, size);
@@ -198,7 +198,7 @@ pgq_unseal_string(PgqKeyPurpose purpose, const char *sealed)
 		strspn(sealed, "0123456789abcdef") != length)
 		return NULL;
 	(void) hex_decode(sealed, length, (char *) bytes);
-	load_cluster_secrets(&secrets);
+	pgq_secrets_load_or_error(pgq_secret_file, &secrets);
 	for (int i = 0; i < secrets.count && text == NULL; i++)
 		text = pgq_secrets_format(&secrets, i) == PGQ_SECRET_FORMAT_1 ?
 			decrypt_string(&secrets, i, bytes, length / 2) :

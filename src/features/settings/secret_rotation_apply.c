@@ -199,7 +199,6 @@ update_secret_file(const Rotation *rotation, const char *path)
 {
 	const char *source = pgq_file_exists(pgq_secret_file) ? pgq_secret_file : path;
 	PgqSecrets	secrets;
-	PgqReport	report;
 	char	   *lines[PGQ_MAX_SECRETS];
 	const char *wanted[PGQ_MAX_SECRETS];
 	char	   *text;
@@ -208,10 +207,7 @@ update_secret_file(const Rotation *rotation, const char *path)
 
 	if (rotation->secret[0] == '\0')
 		return false;
-	if (!pgq_secrets_load(source, &secrets, &report))
-		ereport(ERROR,
-				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("%s", report.message)));
+	pgq_secrets_load_or_error(source, &secrets);
 	count = copy_secret_lines(&secrets, lines);
 	if (memchr(secrets.item[0].bytes, '\0', secrets.item[0].size) != NULL)
 		ereport(ERROR,

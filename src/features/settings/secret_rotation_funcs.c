@@ -99,13 +99,9 @@ static bool
 uses_format_2_secret(void)
 {
 	PgqSecrets	secrets;
-	PgqReport	report;
 	bool		result;
 
-	if (!pgq_secrets_load(pgq_secret_file, &secrets, &report))
-		ereport(ERROR,
-				(errcode(ERRCODE_CONFIG_FILE_ERROR),
-				 errmsg("%s", report.message)));
+	pgq_secrets_load_or_error(pgq_secret_file, &secrets);
 	result = pgq_secrets_format(&secrets, 0) == PGQ_SECRET_FORMAT_2;
 	explicit_bzero(&secrets, sizeof(secrets));
 	return result;

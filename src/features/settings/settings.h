@@ -157,6 +157,8 @@ extern bool pgq_migration_test_members(const QuorumView *view);
 /* Purpose for a string that must be encrypted.  A format 2 secret has no such key. */
 #define PGQ_SEAL_ENCRYPTED	PGQ_KEY_MIGRATION
 
+extern void pgq_secrets_load_or_error(const char *path, PgqSecrets *secrets);
+
 extern char *pgq_seal_string(PgqKeyPurpose purpose, const char *text);
 
 extern char *pgq_unseal_string(PgqKeyPurpose purpose, const char *sealed);
