@@ -49,8 +49,8 @@ typedef struct ApplyState
 	bool		retry_singly;	/* if the batch fails, each change will be retried separately */
 } ApplyState;
 
-static bool run_task_or_warn(void (*task) (ApplyState *), ApplyState *work);
-static void revert_canary_change(ApplyState *work);
+static bool run_task_or_warn(void (*task) (void *), ApplyState *work);
+static void revert_canary_change(void *arg);
 static void apply_payload(const char *payload, const char *prev_payload, const char *source);
 static List *diff_settings(const List *wanted, const List *written, const ConfigVariable *file);
 static bool try_lock_auto_conf(void);
@@ -103,29 +103,14 @@ pgq_settings_apply_broadcast_to_files(const char *payload, const char *prev_payl
 	MemoryContextDelete(scratch);
 }
 
-/* A task and its argument, packed into the single pointer that invoke_task() receives. */
-typedef struct TaskCall
-{
-	void		(*run) (ApplyState *work);
-	ApplyState *work;
-} TaskCall;
-
-static void
-invoke_task(void *argument)
-{
-	const TaskCall *call = argument;
-
-	call->run(call->work);
-}
-
 /*
  * Run a task and catch any error, so that the remaining tasks can still run.  Returns false on
  * error, after logging it as a WARNING (DEBUG1 if the caller is going to retry).
  */
 static bool
-run_task_or_warn(void (*task) (ApplyState *), ApplyState *work)
+run_task_or_warn(void (*task) (void *), ApplyState *work)
 {
-	const ErrorData *error = pgq_try_catch(invoke_task, &(TaskCall) {task, work});
+	const ErrorData *error = pgq_try_catch(task, work);
 
 	if (error != NULL)
 		ereport(work != NULL && work->retry_singly ? DEBUG1 : WARNING,
@@ -232,21 +217,25 @@ request_config_reload(const char *what)
 /* ---- tasks for run_task_or_warn() ---- */
 
 static void
-revert_canary_change(ApplyState *work)
+revert_canary_change(void *arg)
 {
 	pgq_canary_revert_tested_config();
 }
 
 static void
-apply_secrets(ApplyState *work)
+apply_secrets(void *arg)
 {
+	const ApplyState *work = arg;
+
 	if (pgq_rotation_apply_step_from_broadcast(work->all))
 		request_config_reload("secrets");
 }
 
 static void
-apply_hba_rules(ApplyState *work)
+apply_hba_rules(void *arg)
 {
+	const ApplyState *work = arg;
+
 	if (!pgq_hba_rules_equal(work->all, work->written) && access(HbaFileName, R_OK) != 0)
 		pgq_file_fail("open file", HbaFileName);
 	if (pgq_hba_file_write_rules(work->all, work->written))
@@ -259,8 +248,10 @@ apply_hba_rules(ApplyState *work)
  * next start fails.
  */
 static void
-apply_setting_changes(ApplyState *work)
+apply_setting_changes(void *arg)
 {
+	const ApplyState *work = arg;
+
 	/*
 	 * Validate even when running in the postmaster at startup.  It has already read its
 	 * configuration, so a bad value written now would go unnoticed until it prevents the next
@@ -274,15 +265,17 @@ apply_setting_changes(ApplyState *work)
 
 /* Raise an error if the server could not start with its configuration files as they are. */
 static void
-validate_current_config(ApplyState *work)
+validate_current_config(void *arg)
 {
 	pgq_settings_require_startable_with_changes(NIL);
 }
 
 /* Compute the changes needed in postgresql.auto.conf.  Raises an error if that file is corrupt. */
 static void
-compute_setting_changes(ApplyState *work)
+compute_setting_changes(void *arg)
 {
+	ApplyState *work = arg;
+
 	work->changes = diff_settings(work->wanted, work->written, pgq_config_read_auto_file());
 }
 
