@@ -44,7 +44,7 @@ typedef struct PgqAppLeaseKey
 	Oid			database;
 } PgqAppLeaseKey;
 
-extern void pgq_app_lease_shmem_request(void);
+extern const struct PgqBlock pgq_app_lease_block;
 
 /* ---- expiry times (rules N1-N3) ---- */
 

@@ -108,20 +108,6 @@ pgq_delayed_find_wal_end(void)
 	return end;
 }
 
-/*
- * Close a file before raising an ERROR.  The receiver survives errors and must not leak
- * descriptors.
- */
-static void
-close_preserving_errno(int fd)
-{
-	int			saved_errno = errno;
-
-	if (fd >= 0)
-		(void) close(fd);
-	errno = saved_errno;
-}
-
 /* ---- Diverged WAL ---- */
 
 /* Zero the segment file that contains "end", from that LSN to the end of the file. */
@@ -138,7 +124,11 @@ zero_segment_after(TimeLineID tli, XLogRecPtr end)
 		return;
 	if (ftruncate(fd, offset) != 0 || ftruncate(fd, wal_segment_size) != 0 || pg_fsync(fd) != 0)
 	{
-		close_preserving_errno(fd);
+		int			saved_errno = errno;
+
+		/* The receiver survives errors, and must not leak descriptors. */
+		(void) close(fd);
+		errno = saved_errno;
 		ereport(ERROR,
 				(errcode_for_file_access(),
 				 errmsg("could not truncate file \"%s\": %m", path)));

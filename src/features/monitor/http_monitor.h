@@ -53,23 +53,15 @@ pg_noreturn extern PGDLLEXPORT void pgq_monitor_main(Datum arg);
 
 /*
  * Types of the messages that the HTTP process sends to its parent, the monitor worker.  A snapshot
- * request is a single byte that asks for fresh status data in PgqHttpShared; the parent echoes that
- * byte when it has filled the data in.
+ * request is a single byte that asks for fresh status data in the shared HttpSnapshot; the parent
+ * echoes that byte when it has filled the data in.  The snapshot needs no lock, because the parent
+ * writes it only while a request is outstanding.
  */
 #define PGQ_HTTP_MSG_LOG		'!'	/* followed by a line for the server log */
 #define PGQ_HTTP_MSG_SNAPSHOT	'a'	/* plus an HttpSnapshotLevel: refresh the shared snapshot */
 #define PGQ_HTTP_MSG_MAX		512
 
-/*
- * Memory shared between the monitor worker and the HTTP process.  It needs no lock, because the
- * worker writes it only while the HTTP process has a snapshot request outstanding.
- */
-typedef struct PgqHttpShared
-{
-	HttpSnapshot snapshot;
-} PgqHttpShared;
-
-extern pid_t pgq_http_process_start(const char *addresses, const PgqHttpShared *shared, int *sock);
+extern pid_t pgq_http_process_start(const char *addresses, const HttpSnapshot *shared, int *sock);
 
 /* ---- status_snapshot.c ---------------------------------------------------------- */
 

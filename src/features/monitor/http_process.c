@@ -38,7 +38,7 @@
 #define BASIC_SNAPSHOT_TTL_US	20000
 #define FULL_SNAPSHOT_TTL_US	200000
 
-static const PgqHttpShared *http_shared;
+static const HttpSnapshot *http_shared;
 static int	parent_sock;		/* socket to the monitor worker */
 
 pg_noreturn static void http_process_main(const char *addresses);
@@ -50,7 +50,7 @@ static void unmap_shared_memory(void);
  * exit.  Called in the monitor worker.
  */
 pid_t
-pgq_http_process_start(const char *addresses, const PgqHttpShared *shared, int *sock)
+pgq_http_process_start(const char *addresses, const HttpSnapshot *shared, int *sock)
 {
 	int			ends[2];
 	pid_t		pid;
@@ -119,7 +119,7 @@ get_snapshot(HttpSnapshotLevel level)
 	if (!request_pending && taken_at[level] != 0 &&
 		now - taken_at[level] < (level >= HTTP_SNAPSHOT_FULL ? FULL_SNAPSHOT_TTL_US :
 								 BASIC_SNAPSHOT_TTL_US))
-		return &http_shared->snapshot;
+		return http_shared;
 	if (!request_pending && send(parent_sock, &message, 1, MSG_NOSIGNAL) != 1)
 		return NULL;
 	request_pending = true;
@@ -134,7 +134,7 @@ get_snapshot(HttpSnapshotLevel level)
 		return get_snapshot(level);	/* that response was to an earlier request */
 	for (int i = HTTP_SNAPSHOT_BASIC; i <= (int) level; i++)
 		taken_at[i] = now;
-	return &http_shared->snapshot;
+	return http_shared;
 }
 
 /*

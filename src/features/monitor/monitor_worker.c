@@ -37,7 +37,7 @@
 
 PgqMonitorShared *pgq_monitor = NULL;
 
-static PgqHttpShared *http_shared;
+static HttpSnapshot *http_shared;
 static pid_t child_pid = -1;	/* PID of the HTTP process; -1 = not running */
 static int	child_sock;			/* socket to the HTTP process */
 static uint64 started_at;
@@ -115,10 +115,10 @@ handle_child_message(MemoryContext context, const char *address)
 		ereport(LOG, (errmsg("quorum: %s", message + 1)));
 		return;
 	}
-	pgq_monitor_take_snapshot(&http_shared->snapshot,
+	pgq_monitor_take_snapshot(http_shared,
 							  (HttpSnapshotLevel) (message[0] - PGQ_HTTP_MSG_SNAPSHOT));
 	if (message[0] == PGQ_HTTP_MSG_SNAPSHOT + HTTP_SNAPSHOT_WITH_CHECK)
-		pgq_check_worker_launch_if_due(http_shared->snapshot.findings_outdated);
+		pgq_check_worker_launch_if_due(http_shared->findings_outdated);
 	(void) send(child_sock, message, 1, MSG_NOSIGNAL | MSG_DONTWAIT);
 	MemoryContextReset(context);
 }
@@ -163,7 +163,7 @@ pgq_monitor_main(Datum arg)
 		!pg_atomic_compare_exchange_u32(&pgq_monitor->worker_pid, &no_pid, (uint32) MyProcPid))
 		proc_exit(0);
 	before_shmem_exit(monitor_on_exit, (Datum) 0);
-	http_shared = mmap(NULL, sizeof(PgqHttpShared), PROT_READ | PROT_WRITE,
+	http_shared = mmap(NULL, sizeof(HttpSnapshot), PROT_READ | PROT_WRITE,
 					   MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	if (http_shared == MAP_FAILED)
 		ereport(FATAL,

@@ -159,8 +159,6 @@ extern XLogRecPtr pgq_prewarm_wal_log_cached_page_list(uint32 target_id, uint64 
 
 extern void pgq_prewarm_load_pages(void);
 
-extern void pgq_prewarm_start_loader_if_needed(void);
-
 extern void pgq_prewarm_redo_save_page_list(const char *data, uint32 length);
 
 #endif							/* PGQ_PREWARM_H */

@@ -329,9 +329,12 @@ should_reload_after_failover(void)
  * If a new list of the leader's cached pages has arrived, start the background worker that reads
  * those pages, unless it is already running.  If the worker cannot be started, report our cached
  * percentage as unknown.  Called in the quorum worker with each heartbeat.
+ *
+ * Returns how much of the leader's cached data this server has in memory, encoded as described at
+ * PGQ_PREWARM_LOADING.
  */
-void
-pgq_prewarm_start_loader_if_needed(void)
+uint8
+pgq_prewarm_start_loader_and_get_level(void)
 {
 	static BackgroundWorkerHandle *process = NULL;
 	PgqBgworkerSpec job = {"pg_quorum warm", "pgq_prewarm_main", BgWorkerStart_PostmasterStart, false,
@@ -343,6 +346,7 @@ pgq_prewarm_start_loader_if_needed(void)
 		pg_atomic_read_u32(&pgq_prewarm->latest_list) &&
 		!pgq_bgworker_is_running(&process) && !pgq_bgworker_start(&job, &process))
 		pg_atomic_write_u32(&pgq_prewarm->level, 0);
+	return (uint8) pg_atomic_read_u32(&pgq_prewarm->level);
 }
 
 /* ---- Startup process ---- */

@@ -241,18 +241,6 @@ pgq_prewarm_wal_log_final_vacuum_stats(void)
 		pgq_vacuum_stats_wal_log(true);
 }
 
-/*
- * Return how much of the leader's cached data this server has in memory, encoded as described at
- * PGQ_PREWARM_LOADING.  Also starts the background worker that reads the pages, if the leader has
- * sent a new list.  Called in the quorum worker.
- */
-uint8
-pgq_prewarm_start_loader_and_get_level(void)
-{
-	pgq_prewarm_start_loader_if_needed();
-	return (uint8) pg_atomic_read_u32(&pgq_prewarm->level);
-}
-
 /* ---- Before a switchover ---- */
 
 /*

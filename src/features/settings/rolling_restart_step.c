@@ -172,14 +172,10 @@ restart_for_step(const PgqRestartStep *step)
 static bool
 is_streaming_from_leader(void)
 {
-	const PgqStreamReport *report = &pgq_shared->stream;
-	bool		streams;
+	PgqStreamReport report = pgq_shmem_get_stream();
 
-	SpinLockAcquire(&pgq_shared->stream_mutex);
-	streams = report->connected && !report->must_disconnect &&
-		report->term == pg_atomic_read_u64(&pgq_shared->fence_term);
-	SpinLockRelease(&pgq_shared->stream_mutex);
-	return streams;
+	return report.connected && !report.must_disconnect &&
+		report.term == pg_atomic_read_u64(&pgq_shared->fence_term);
 }
 
 /*
