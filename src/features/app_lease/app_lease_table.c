@@ -117,17 +117,17 @@ read_columns(PgqAppLeaseRow *row)
 }
 
 /*
- * Read the row for a name that the caller has locked.  No other session can be writing it, so
- * SnapshotSelf sees the current version, even if the transaction's own snapshot is older.
+ * Read the row for a name.  If the caller has locked the name, no other session can be writing it,
+ * so SnapshotSelf sees the current version, even if the transaction's own snapshot is older.
  */
 static void
-read_row(PgqAppLeaseRow *row)
+read_row(PgqAppLeaseRow *row, Snapshot snapshot)
 {
 	ScanKeyData key;
 	SysScanDesc scan;
 
 	ScanKeyInit(&key, COLUMN_NAME, BTEqualStrategyNumber, F_TEXTEQ, CStringGetTextDatum(row->name));
-	scan = systable_beginscan(row->table, lookup_relation_oid(INDEX), true, SnapshotSelf, 1, &key);
+	scan = systable_beginscan(row->table, lookup_relation_oid(INDEX), true, snapshot, 1, &key);
 	row->tuple = systable_getnext(scan);
 	if (HeapTupleIsValid(row->tuple))
 	{
@@ -145,16 +145,9 @@ read_row(PgqAppLeaseRow *row)
 int64
 pgq_app_lease_max_replicated_token(const PgqAppLeaseRow *row)
 {
-	PgqAppLeaseRow floor = {.table = row->table};
-	ScanKeyData key;
-	SysScanDesc scan;
+	PgqAppLeaseRow floor = {.name = "", .table = row->table};
 
-	ScanKeyInit(&key, COLUMN_NAME, BTEqualStrategyNumber, F_TEXTEQ, CStringGetTextDatum(""));
-	scan = systable_beginscan(row->table, lookup_relation_oid(INDEX), true, NULL, 1, &key);
-	floor.tuple = systable_getnext(scan);
-	if (HeapTupleIsValid(floor.tuple))
-		read_columns(&floor);
-	systable_endscan(scan);
+	read_row(&floor, NULL);
 	return floor.key.token;
 }
 
@@ -182,7 +175,7 @@ pgq_app_lease_row_lock_and_read(PgqAppLeaseRow *row, LOCKMODE mode)
 		LockTimeout = saved_lock_timeout;
 	}
 	PG_END_TRY();
-	read_row(row);
+	read_row(row, SnapshotSelf);
 }
 
 /*
@@ -202,7 +195,7 @@ pgq_app_lease_row_try_lock_and_read(PgqAppLeaseRow *row, LOCKMODE mode)
 		row->table = NULL;
 		return false;
 	}
-	read_row(row);
+	read_row(row, SnapshotSelf);
 	return true;
 }
 
