@@ -173,11 +173,9 @@ wait_for_quorum_confirmation(void)
 	}
 }
 
-/*
- * Call pg_xact_status().  Sets *is_null if the transaction is too old for its status to be known.
- */
-static Datum
-get_xact_status(FullTransactionId id, bool *is_null)
+/* Call pg_xact_status().  Returns an empty string if the transaction is too old to be known. */
+static const char *
+get_xact_status(FullTransactionId id)
 {
 	LOCAL_FCINFO(call, 1);
 	Datum		status;
@@ -186,17 +184,7 @@ get_xact_status(FullTransactionId id, bool *is_null)
 	call->args[0].value = FullTransactionIdGetDatum(id);
 	call->args[0].isnull = false;
 	status = pg_xact_status(call);
-	*is_null = call->isnull;
-	return status;
-}
-
-static bool
-is_in_progress(FullTransactionId xid)
-{
-	bool		is_null;
-	Datum		status = get_xact_status(xid, &is_null);
-
-	return !is_null && strcmp(TextDatumGetCString(status), "in progress") == 0;
+	return call->isnull ? "" : TextDatumGetCString(status);
 }
 
 /* If the caller may end the token's transaction, do so and wait briefly until it has aborted. */
@@ -207,7 +195,7 @@ end_if_abandoned(FullTransactionId xid, const PgqPosition *position)
 
 	if (RecoveryInProgress() || !pgq_abandoned_xact_terminate(xid, position->lsn))
 		return;
-	while (is_in_progress(xid) && pgq_now_mono() < deadline)
+	while (strcmp(get_xact_status(xid), "in progress") == 0 && pgq_now_mono() < deadline)
 		pgq_latch_sleep(5);
 }
 
@@ -251,8 +239,7 @@ pgq_outcome(PG_FUNCTION_ARGS)
 	char	   *end = NULL;
 	uint64		id = rest != NULL && *rest == ':' ? strtoull(rest + 1, &end, 10) : 0;
 	PgqPositionStatus visibility;
-	Datum		status;
-	bool		is_null;
+	const char *status;
 
 	if (end == NULL || *end != '\0' || !TransactionIdIsNormal((TransactionId) id))
 		raise_invalid_token(token, "is not a transaction token");
@@ -276,10 +263,10 @@ pgq_outcome(PG_FUNCTION_ARGS)
 			break;
 	}
 	end_if_abandoned(FullTransactionIdFromU64(id), &position);
-	status = get_xact_status(FullTransactionIdFromU64(id), &is_null);
-	if (is_null)
+	status = get_xact_status(FullTransactionIdFromU64(id));
+	if (status[0] == '\0')
 		PG_RETURN_NULL();
-	if (strcmp(TextDatumGetCString(status), "in progress") == 0)
+	if (strcmp(status, "in progress") == 0)
 		PG_RETURN_DATUM(in_progress_or_error());
 
 	/*
@@ -291,7 +278,7 @@ pgq_outcome(PG_FUNCTION_ARGS)
 	if (!RecoveryInProgress() || !pgq_read_level_confirm(pgq_gate_is_open_with_valid_lease) ||
 		!RecoveryInProgress())
 		wait_for_quorum_confirmation();
-	PG_RETURN_DATUM(status);
+	PG_RETURN_TEXT_P(cstring_to_text(status));
 }
 
 /*
