@@ -75,11 +75,10 @@ check_ports(Setup *setup, int port)
 					  "Choose another port with --address=HOST:PORT.");
 	for (int i = 0; i < 2; i++)
 	{
-		if (pgq_port_is_free(ports[i]))
-			continue;
-		pg_log_error("port %d is in use on this host", ports[i]);
-		pg_log_error_hint("Choose another port with %s.", i == 0 ? "--port" : "--address=HOST:PORT");
-		return false;
+		if (!pgq_port_is_free(ports[i]))
+			return refuse("port %d is in use on this host",
+						  i == 0 ? "Choose another port with --port." :
+						  "Choose another port with --address=HOST:PORT.", ports[i]);
 	}
 	return true;
 }
@@ -156,18 +155,12 @@ make_directory(Setup *setup, const CommonOptions *common)
 static void
 wait_for_start(const char *directory)
 {
-	const char *status = pid_file_line(directory, 8);
+	Retry		retry = retry_for(START_SECONDS * 1000, 100);
 
-	if (status == NULL || strncmp(status, "starting", 8) != 0)
-		return;
-	printf("waiting until the server has started\n");
-	for (int i = 0; i < START_SECONDS * 10 && !interrupted(); i++)
-	{
-		status = pid_file_line(directory, 8);
-		if (status == NULL || strncmp(status, "starting", 8) != 0)
-			return;
-		pg_usleep(100 * 1000);
-	}
+	if (server_has_status(directory, "starting"))
+		printf("waiting until the server has started\n");
+	while (retry_next(&retry) && server_has_status(directory, "starting"))
+		continue;
 }
 
 static PGconn *
@@ -208,18 +201,15 @@ connect_to(const Setup *setup, const CommonOptions *given)
 static void
 find_directory(Setup *setup, PGconn *conn)
 {
-	PGresult   *result = query_checked(conn, "SELECT pg_catalog.current_setting('data_directory') AS d",
-									   0, NULL, 10000);
-	const char *directory = result != NULL ? result_field(result, 0, "d") : NULL;
+	char	   *directory = query_value(conn, "SELECT pg_catalog.current_setting('data_directory')",
+										0, NULL, 10000);
 
+	setup->server.directory = NULL;
 	if (directory != NULL && access(directory, W_OK) == 0 && server_is_local(conn, directory))
 	{
-		setup->server.directory = pg_strdup(directory);
+		setup->server.directory = directory;
 		server_locate_config(&setup->server, conn);
 	}
-	else
-		setup->server.directory = NULL;
-	PQclear(result);
 }
 
 static bool
@@ -228,24 +218,17 @@ check_server(PGconn *conn)
 	PGresult   *result = query_checked(conn, "SELECT pg_catalog.pg_is_in_recovery() AS standby, "
 									   "pg_catalog.current_setting('is_superuser') AS super",
 									   0, NULL, 10000);
-	bool		fit = false;
 
 	if (result == NULL)
 		return false;
 	if (is_true(result_field(result, 0, "standby")))
-	{
-		pg_log_error("this server is a standby");
-		pg_log_error_hint("Run the command on the primary. This standby can join afterwards.");
-	}
-	else if (strcmp(result_field(result, 0, "super"), "on") != 0)
-	{
-		pg_log_error("role \"%s\" is not a superuser", PQuser(conn));
-		pg_log_error_hint("Connect as a superuser with -U.");
-	}
-	else
-		fit = true;
+		return refuse("this server is a standby",
+					  "Run the command on the primary. This standby can join afterwards.");
+	if (strcmp(result_field(result, 0, "super"), "on") != 0)
+		return refuse("role \"%s\" is not a superuser", "Connect as a superuser with -U.",
+					  PQuser(conn));
 	PQclear(result);
-	return fit;
+	return true;
 }
 
 /*
@@ -323,18 +306,17 @@ check_given_secret(const Setup *setup)
 static bool
 allow_networks(const Setup *setup, PGconn *conn)
 {
-	PGresult   *result;
+	const char *path;
 
 	if (setup->network_count == 0)
 		return true;
-	result = query_checked(conn, "SELECT pg_catalog.current_setting('hba_file') AS f", 0, NULL, 10000);
-	if (result == NULL)
+	path = query_value(conn, "SELECT pg_catalog.current_setting('hba_file')", 0, NULL, 10000);
+	if (path == NULL)
 		return false;
 	if (setup->tls_only && !is_member_already(setup))
-		hba_reject_members_without_tls(result_field(result, 0, "f"));
-	(void) hba_allow_members(result_field(result, 0, "f"), REPLICATION_ROLE, PQdb(conn),
+		hba_reject_members_without_tls(path);
+	(void) hba_allow_members(path, REPLICATION_ROLE, PQdb(conn),
 							 setup->networks, setup->network_count);
-	PQclear(result);
 	return true;
 }
 
