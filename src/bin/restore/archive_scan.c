@@ -209,19 +209,20 @@ find_stop_timeline(Archive *archive)
 }
 
 /*
- * Create the work directory and read the timeline history.  Logs an error and returns false if the
- * target timeline does not descend from the backup or cannot be fetched.
+ * Initialize *archive, create the work directory and read the timeline history.  Logs an error and
+ * returns false if the target timeline does not descend from the backup or cannot be fetched.
  */
 static bool
-begin_archive_scan(Archive *archive)
+begin_archive_scan(Archive *archive, const char *directory, const char *restore_command,
+				   const BackupInfo *backup, const RecoveryTarget *target, ArchiveScanResult *found)
 {
-	const BackupInfo *backup = archive->backup;
 	uint64		first = backup->start_lsn / backup->segment_size;
-	char	   *work = psprintf("%s/" WORK_DIRECTORY, archive->directory);
+	char	   *work = psprintf("%s/" WORK_DIRECTORY, directory);
 
-	memset(archive->found, 0, sizeof(*archive->found));
-	archive->segment_size = backup->segment_size;
-	archive->backup_end_seen = !backup->has_end_record;
+	*archive = (Archive) {.directory = directory, .command = restore_command, .target = target,
+		.found = found, .backup = backup, .segment_size = backup->segment_size,
+	.backup_end_seen = !backup->has_end_record};
+	memset(found, 0, sizeof(*found));
 	(void) mkdir(psprintf("%s/pg_wal", archive->directory), S_IRWXU);
 	if (mkdir(work, S_IRWXU) != 0 && errno != EEXIST)
 		pg_fatal("could not create directory \"%s\": %m", work);
@@ -251,11 +252,9 @@ archive_predict_recovery_end(const char *directory, const char *restore_command,
 {
 	static Archive archive;
 	uint64		first = backup->start_lsn / backup->segment_size;
-	bool		opened;
+	bool		opened = begin_archive_scan(&archive, directory, restore_command, backup,
+											target, found);
 
-	archive = (Archive) {.directory = directory, .command = restore_command, .target = target,
-	.found = found, .backup = backup};
-	opened = begin_archive_scan(&archive);
 	if (opened)
 	{
 		scan_segments(&archive, first);
@@ -354,11 +353,9 @@ archive_verify_end_of_wal(const char *directory, const char *restore_command,
 	static Archive archive;
 	uint64		first = backup->start_lsn / backup->segment_size;
 	uint64		segment = first;
-	bool		opened;
+	bool		opened = begin_archive_scan(&archive, directory, restore_command, backup,
+											target, found);
 
-	archive = (Archive) {.directory = directory, .command = restore_command, .target = target,
-	.found = found, .backup = backup};
-	opened = begin_archive_scan(&archive);
 	if (name != NULL)
 		segment = Max(archive_segment_number(&archive, name), first);
 	if (opened && segment > first)
@@ -466,11 +463,9 @@ archive_copy_to_pg_wal(const char *directory, const char *restore_command, const
 {
 	static const RecoveryTarget none = {.timeline = ""};
 	static Archive archive;
-	bool		opened;
+	bool		opened = begin_archive_scan(&archive, directory, restore_command, backup,
+											&none, found);
 
-	archive = (Archive) {.directory = directory, .command = restore_command, .target = &none,
-	.found = found, .backup = backup};
-	opened = begin_archive_scan(&archive);
 	for (int i = 0; opened && i < archive.history_count; i++)
 	{
 		char	   *name = psprintf("%08X.history", archive.history[i].timeline);
