@@ -51,17 +51,6 @@ new_cluster_connect(const UpgradeState *upgrade, const char *database)
 	return find_and_connect_new_leader(upgrade, database);
 }
 
-/* Return true if the new server is in recovery, which implies that its cluster is bootstrapped. */
-static bool
-new_server_is_standby(const UpgradeState *upgrade)
-{
-	PGconn	   *conn = new_server_connect(upgrade, upgrade->database);
-	bool		standby = conn != NULL && is_in_recovery(conn);
-
-	PQfinish(conn);
-	return standby;
-}
-
 /*
  * Delete the state that applies only to the old cluster: rolling restart steps, secret rotation,
  * per-member settings, and archive and restore settings.  Returns false after logging an error on
@@ -157,9 +146,12 @@ bool
 new_cluster_wait_if_standby(const UpgradeState *upgrade)
 {
 	CommonOptions lookup = {.directory = upgrade->new_server.directory};
+	PGconn	   *conn = new_server_connect(upgrade, upgrade->database);
+	bool		is_standby = conn != NULL && is_in_recovery(conn);
 	Survey	   *survey;
 
-	return !new_server_is_standby(upgrade) ||
+	PQfinish(conn);
+	return !is_standby ||
 		survey_connect_leader_or_exit(&survey, &lookup, ELECTION_WAIT_SECONDS) != NULL;
 }
 

@@ -12,7 +12,6 @@
 
 #include "bin/base/file_io.h"
 #include "bin/host/member_config_files.h"
-#include "shared/directory_scan.h"
 
 /* ---- column options ---- */
 

@@ -71,13 +71,14 @@ wait_for_earlier_pg_upgrade(const UpgradeState *upgrade, const char *old)
 }
 
 /*
- * Undo an unfinished pg_upgrade of the data directory "old".  Removes the new data directory and
+ * Undo an unfinished pg_upgrade of the old data directory.  Removes the new data directory and
  * its tablespace directories, and restores the pg_control file that pg_upgrade renamed.  This is
  * safe only if the new server has never started.
  */
 void
-pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old)
+pg_upgrade_undo_unfinished(const UpgradeState *upgrade)
 {
+	const char *old = upgrade->env.old_server.directory;
 	char	   *control = path_join(old, "global/pg_control");
 
 	wait_for_earlier_pg_upgrade(upgrade, old);
@@ -89,13 +90,16 @@ pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old)
 }
 
 /*
- * Run "pg_upgrade --link" from the data directory "old" to the freshly initialized "directory".
+ * Run "pg_upgrade --link" from the old data directory to the new one in the work directory.
  * Returns false on failure, after logging pg_upgrade's error unless we were interrupted.  Changes
  * the current directory to "/".
  */
 bool
-pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const char *directory)
+pg_upgrade_run_link_mode(const UpgradeState *upgrade)
 {
+	const char *old = upgrade->env.old_server.directory;
+	const char *directory = path_join(upgrade->work_dir, "new");
+	char	   *signal = path_join(old, "standby.signal");
 	char	   *old_bindir = parent_directory(program("postgres"));
 	const char *arguments[] = {psprintf("%s/pg_upgrade", upgrade->env.new_bindir), "--link",
 		"--old-bindir", old_bindir, "--new-bindir", upgrade->env.new_bindir,
@@ -107,6 +111,9 @@ pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old, const cha
 	int			lock = open_work_dir_for_lock(upgrade);
 	char	   *error;
 
+	/* pg_upgrade rejects a standby. */
+	if (unlink(signal) != 0 && errno != ENOENT)
+		pg_fatal("could not remove file \"%s\": %m", signal);
 	printf("upgrading the server with pg_upgrade %d\n", upgrade->env.new_version);
 	if (chdir(upgrade->work_dir) != 0 || flock(lock, LOCK_SH | LOCK_NB) != 0)
 		pg_fatal("could not use the working directory \"%s\": %m", upgrade->work_dir);

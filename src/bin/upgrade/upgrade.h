@@ -138,9 +138,8 @@ extern char *pg_upgrade_run_collect_errors(const char *const *arguments, const c
 										   const char *options);
 
 /* run_pg_upgrade.c */
-pg_nodiscard extern bool pg_upgrade_run_link_mode(const UpgradeState *upgrade, const char *old,
-												  const char *directory);
-extern void pg_upgrade_undo_unfinished(const UpgradeState *upgrade, const char *old);
+pg_nodiscard extern bool pg_upgrade_run_link_mode(const UpgradeState *upgrade);
+extern void pg_upgrade_undo_unfinished(const UpgradeState *upgrade);
 extern void copy_auth_include_files(const char *from, const char *to);
 pg_nodiscard extern bool new_server_write_config(const UpgradeState *upgrade,
 												 const char *directory);
