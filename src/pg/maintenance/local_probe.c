@@ -141,6 +141,8 @@ test_secret_file(char *problem)
 	PgqReport	ignored;
 	bool		fits;
 
+	if (pgq_shared == NULL)
+		return true;			/* without preloading, no secret is in use */
 	pgq_proof_copy_secrets(&in_use);
 	fits = in_use.count == 0 || !pgq_secrets_load(pgq_secret_file, &on_disk, &ignored) ||
 		(accepts_secret(&in_use, &on_disk) && accepts_secret(&on_disk, &in_use));
