@@ -124,6 +124,7 @@ const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT] = {
 	[PGQ_PROBLEM_ARCHIVE_READ] = {"archive_read", PGQ_NOTE, .text = "{member} {detail}", .reason = PGQ_ARCHIVE_READ_TEXT},
 	[PGQ_PROBLEM_CANNOT_FOLLOW] = PROBE_FAILURE("cannot_follow", PGQ_FAILURE, "could not follow the next leader"),
 	[PGQ_PROBLEM_CANNOT_RESTART] = PROBE_FAILURE("cannot_restart", PGQ_FAILURE, "could not be restarted"),
+	[PGQ_PROBLEM_CANNOT_APPLY] = PROBE_FAILURE("cannot_apply", PGQ_FAILURE, "cannot apply a setting"),
 	[PGQ_PROBLEM_CANNOT_REWIND] = PROBE_FAILURE("cannot_rewind", PGQ_WARNING, "could not be rewound"),
 	[PGQ_PROBLEM_CANNOT_CLONE] = PROBE_FAILURE("cannot_clone", PGQ_WARNING, "could not be cloned"),
 	[PGQ_PROBLEM_NO_CLONE_SOURCE] = PROBE_FAILURE("no_clone_source", PGQ_FAILURE, "no member could be cloned from it"),

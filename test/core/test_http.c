@@ -587,7 +587,7 @@ test_problem_kinds(void)
 			test_claim(false, "no other kind claims the words of a kind");
 		rows += pgq_problem_types[kind].text != NULL;
 	}
-	test_claim(rows == 63, "every kind has a text");
+	test_claim(rows == 64, "every kind has a text");
 	test_claim(PGQ_PROBLEM_NO_CLONE_SOURCE == 25 && PGQ_PROBLEM_STANDBY_CLUSTER == 73 && PGQ_PROBLEM_COPY == 106 &&
 			   PGQ_PROBLEM_NO_WAL == 139, "the numbers that other members receive have not changed");
 }

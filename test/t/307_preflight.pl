@@ -70,6 +70,12 @@ like(
 	check(),
 	qr{cannot apply a setting of a database.*has TimeZone = \W+Old/Edo\W+ which is invalid}s,
 	'the time zone of a database is gone: check says so');
+like(
+	$cluster->ask($cluster->leader, 'SELECT reason FROM quorum.status'),
+	qr/^cannot apply a setting: .*TimeZone/,
+	'... and so does the status');
+is($cluster->ask($cluster->leader, q{SELECT 'passed' FROM quorum.settings_try('{}', '{}')}),
+	'passed', '... but "restart" and "up --set" are not refused');
 $cluster->leader->safe_psql('postgres', 'ALTER DATABASE template1 RESET ALL');
 unlike(check(), qr/cannot apply|would fail to start if/, '... until the setting is removed');
 

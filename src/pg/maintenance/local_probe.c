@@ -213,7 +213,7 @@ test_role_setting(const char *name, const char *value, GucSource source, void *a
 
 /*
  * A session continues with another value instead of an invalid one, and fails without a library.
- * The catalog can be read only in a transaction.
+ * Must be called in a transaction.
  */
 static bool
 test_role_settings(char *problem)
@@ -221,8 +221,7 @@ test_role_settings(char *problem)
 	char		invalid[QUORUM_REASON_SIZE] = "";
 	RoleSettingsTest test = {.problem = invalid};
 
-	if (IsTransactionState())
-		pgq_role_settings_scan(PGQ_ANY_OID, PGQ_ANY_OID, test_role_setting, &test);
+	pgq_role_settings_scan(PGQ_ANY_OID, PGQ_ANY_OID, test_role_setting, &test);
 	if (test.missing_library != NULL && !test.has_library_path)
 		return pgq_because(problem, "a database or role preloads \"%s\", which is not installed here",
 						   test.missing_library);
@@ -257,8 +256,7 @@ bool
 pgq_local_probe_can_restart(char *problem)
 {
 	return pgq_preflight_try_start(problem) == PGQ_PROGRAM_SUCCEEDED && test_secret_file(problem) &&
-		pgq_local_probe_test_data_directory(problem) && test_state_file(problem) &&
-		test_role_settings(problem);
+		pgq_local_probe_test_data_directory(problem) && test_state_file(problem);
 }
 
 /* Callback for pgq_try_catch().  "problem" is emptied if this server could restart. */

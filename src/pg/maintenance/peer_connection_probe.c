@@ -452,7 +452,8 @@ publish_probe_result(const PgqProbeResult *result)
 							   "changed."),
 					 errhint("Correct the cause before the next switchover or failover.")));
 	}
-	log_new_blocker("the next start of this member", result->restart_blocker, last.restart_blocker);
+	log_new_blocker(result->cannot_start ? "the next start of this member" : "applying a setting",
+					result->restart_blocker, last.restart_blocker);
 	log_new_blocker("a rewind of this member", result->rewind_blocker, last.rewind_blocker);
 	log_new_blocker("cloning this member", result->clone_blocker, last.clone_blocker);
 	log_new_blocker("cloning another member from this one", result->backup_blocker, last.backup_blocker);

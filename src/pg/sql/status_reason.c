@@ -373,7 +373,8 @@ describe_failed_probe(const QuorumView *view, QuorumReason *reason)
 			describe_probe_failure(failure->stream_failed ? PGQ_PROBLEM_CANNOT_FOLLOW :
 								   PGQ_PROBLEM_CANNOT_REWIND, failure->reason, reason);
 	}
-	describe_probe_failure(PGQ_PROBLEM_CANNOT_RESTART, probe->restart_blocker, reason);
+	describe_probe_failure(probe->cannot_start ? PGQ_PROBLEM_CANNOT_RESTART :
+						   PGQ_PROBLEM_CANNOT_APPLY, probe->restart_blocker, reason);
 	describe_probe_failure(PGQ_PROBLEM_CANNOT_REWIND, probe->rewind_blocker, reason);
 	describe_probe_failure(PGQ_PROBLEM_CANNOT_CLONE, probe->clone_blocker, reason);
 	describe_probe_failure(PGQ_PROBLEM_NO_CLONE_SOURCE, probe->backup_blocker, reason);
