@@ -79,6 +79,7 @@ accept_one(PgqSocket *listener, uint64 now, int *error)
 	link->sock.fresh = true;
 	pgq_link_open(link, PGQ_LINK_HELLO, now, now + PGQ_HANDSHAKE_US);
 	link->from = from;
+	pgq_address_text(&from, link->from_text, sizeof(link->from_text));
 	if (!pgq_send_challenge(link, now))
 		pgq_link_close(link);
 }

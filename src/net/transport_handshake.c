@@ -44,13 +44,11 @@ pgq_send_challenge(PgqLink *link, uint64 now)
 static void
 log_refused_hello(const PgqLink *link, const PgqHello *hello, PgqVerdict verdict)
 {
-	char		from[PGQ_ADDRESS_TEXT];
 	PgqReport	report;
 
 	pgq_host_count(PGQ_COUNT_REJECTED_IDENTITY);
-	pgq_address_text(&link->from, from, sizeof(from));
 	pgq_report(&report, 0, "refused a connection of the member with ID %u from %s to the quorum port: %s",
-			   hello->who.node_id, from, pgq_verdict_text(verdict));
+			   hello->who.node_id, link->from_text, pgq_verdict_text(verdict));
 	if (verdict == PGQ_VERDICT_OTHER_NODE)
 		pgq_report_detail(&report, "The connection is meant for the member with ID %u, but this member has ID %u.",
 						  hello->target, pgq_transport->identity.node_id);
@@ -115,26 +113,22 @@ judge(const PgqHello *hello, const PgqLink *link, uint64 now)
 {
 	PgqVerdict	verdict = pgq_is_invited_again(hello) ? PGQ_VERDICT_ACCEPTED :
 		pgq_judge_hello(&hello->who, hello->target, hello->later_set);
-	char		from[PGQ_ADDRESS_TEXT];
 
 	if (verdict != PGQ_VERDICT_ACCEPTED || !hello->who.member)
 		return verdict;
 	if (pgq_boot_is_obsolete(hello->who.node_id, hello->who.boot_nonce, now))
 		return PGQ_VERDICT_OBSOLETE;
-	pgq_address_text(&link->from, from, sizeof(from));
-	return pgq_handshake_check_duplicate_node_id(&hello->who, &link->sock, from, now);
+	return pgq_handshake_check_duplicate_node_id(&hello->who, &link->sock, link->from_text, now);
 }
 
 static void
 log_wrong_secret(const PgqLink *link)
 {
-	char		from[PGQ_ADDRESS_TEXT];
 	PgqReport	report;
 
 	pgq_host_count(PGQ_COUNT_REJECTED_AUTH);
-	pgq_address_text(&link->from, from, sizeof(from));
 	pgq_report(&report, 0, "a connection from %s to the quorum port does not know the secret",
-			   from);
+			   link->from_text);
 	pgq_report_hint(&report, "To rotate the secret, add the new one as the second line on every "
 							 "member and reload, before you make it the first line on any member.");
 	pgq_log_report(PGQ_LOG_AUTH, &report);
@@ -158,9 +152,6 @@ tell_removed(PgqLink *link, const PgqHello *hello, uint64 now)
 static void
 log_tls_failure(const PgqLink *link)
 {
-	char		from[PGQ_ADDRESS_TEXT];
-
-	pgq_address_text(&link->from, from, sizeof(from));
 	if (link->phase == PGQ_LINK_UP)
 	{
 		pgq_host_count(PGQ_COUNT_REJECTED_AUTH);
@@ -174,7 +165,7 @@ log_tls_failure(const PgqLink *link)
 		pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
 		pgq_log(PGQ_LOG_GARBAGE,
 				"dropped a connection from %s to the quorum port: it does not use the pg_quorum protocol",
-				from);
+				link->from_text);
 	}
 }
 
@@ -236,13 +227,12 @@ bool
 pgq_hello_may_come(const PgqLink *link)
 {
 	const char *misfit = pgq_head_misfit(link->in, link->in_size);
-	char		from[PGQ_ADDRESS_TEXT];
 
 	if (misfit == NULL)
 		return true;
 	pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
-	pgq_address_text(&link->from, from, sizeof(from));
-	pgq_log(PGQ_LOG_GARBAGE, "dropped a connection from %s to the quorum port: %s", from, misfit);
+	pgq_log(PGQ_LOG_GARBAGE, "dropped a connection from %s to the quorum port: %s",
+			link->from_text, misfit);
 	return false;
 }
 
@@ -252,15 +242,13 @@ pgq_answer_hello(PgqLink *link, uint64 now)
 	const PgqSecrets *secrets = secrets_of_link(link);
 	PgqHello	hello;
 	PgqVerdict	verdict;
-	char		from[PGQ_ADDRESS_TEXT];
 
 	if (!pgq_hello_read(link->in, &hello, &link->nonces))
 	{
 		pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
-		pgq_address_text(&link->from, from, sizeof(from));
 		pgq_log(PGQ_LOG_GARBAGE,
 				"dropped a connection from %s to the quorum port: its handshake message has unknown flags",
-				from);
+				link->from_text);
 		return false;
 	}
 	link->secret = pgq_hello_verify(link->in, &link->nonces, secrets);

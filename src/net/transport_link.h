@@ -30,6 +30,7 @@ typedef struct PgqLink
 	uint64		deadline;		/* of the handshake */
 	uint64		written_at;		/* last time something could be written, or nothing had to be */
 	struct sockaddr_storage from;	/* in: address of the dialler */
+	char		from_text[PGQ_ADDRESS_TEXT];	/* in: that address, for messages */
 
 	/* the other end, as it proved to be */
 	PgqIdentity who;
