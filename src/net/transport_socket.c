@@ -52,18 +52,12 @@ prepare(pgsocket fd)
 	 * In a longer outage, we reconnect instead of waiting for the next retransmission.  A closed
 	 * connection ends no lease, so USER_TIMEOUT_MS must not grow with the lease.
 	 */
-#ifdef TCP_THIN_LINEAR_TIMEOUTS
 	(void) setsockopt(fd, IPPROTO_TCP, TCP_CONGESTION, "reno", strlen("reno"));
 	set_option(fd, IPPROTO_TCP, TCP_THIN_LINEAR_TIMEOUTS, 1);
-#endif
-#ifdef TCP_USER_TIMEOUT
 	set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, IDLE_USER_TIMEOUT_MS);
-#endif
-#ifdef TCP_KEEPIDLE
 	set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, KEEPALIVE_IDLE_S);
 	set_option(fd, IPPROTO_TCP, TCP_KEEPINTVL, 1);
 	set_option(fd, IPPROTO_TCP, TCP_KEEPCNT, KEEPALIVE_COUNT);
-#endif
 	return pg_set_noblock(fd) && fcntl(fd, F_SETFD, FD_CLOEXEC) == 0;
 }
 
@@ -73,11 +67,9 @@ pgq_socket_adjust_timeout(PgqSocket *sock, int64 idle_us)
 {
 	bool		busy = idle_us < KEEPALIVE_IDLE_S * INT64CONST(1000000);
 
-#ifdef TCP_USER_TIMEOUT
 	if (busy != sock->busy)
 		set_option(sock->fd, IPPROTO_TCP, TCP_USER_TIMEOUT,
 				   busy ? USER_TIMEOUT_MS : IDLE_USER_TIMEOUT_MS);
-#endif
 	sock->busy = busy;
 }
 
@@ -165,10 +157,8 @@ listen_on(const struct addrinfo *at)
 	if (fd == PGINVALID_SOCKET)
 		return PGINVALID_SOCKET;
 	set_option(fd, SOL_SOCKET, SO_REUSEADDR, 1);
-#ifdef IPV6_V6ONLY
 	if (at->ai_family == AF_INET6)
 		set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 1);
-#endif
 	if (!prepare(fd) || bind(fd, at->ai_addr, at->ai_addrlen) != 0 ||
 		listen(fd, LISTEN_BACKLOG) != 0)
 	{
