@@ -270,6 +270,5 @@ pgq_dial_ready(PgqPeer *peer, uint64 now)
 	pgq_address_proved(&peer->address, now);
 	peer->failing_since = 0;
 	peer->complained = false;
-	peer->stranger = false;
 	return true;
 }

@@ -7,6 +7,7 @@
  */
 #include "transport_handshake.h"
 
+#include "core/quorum_members.h"
 #include "transport_log.h"
 #include "transport_duplicate_id.h"
 
@@ -75,9 +76,11 @@ name_set(PgqIdentity *who)
 static QuorumSetId
 named_set(const PgqPeer *peer, const PgqIdentity *who)
 {
+	static const uint8 no_uuid[QUORUM_UUID_SIZE];
 	QuorumSetId id = {0, 0};
 
-	if (who->member || !pgq_is_zero_uuid(who->uuid) || who->node_id != peer->member.id ||
+	if (who->member || memcmp(who->uuid, no_uuid, QUORUM_UUID_SIZE) != 0 ||
+		who->node_id != peer->member.id ||
 		memcmp(who->cluster_id, pgq_transport->identity.cluster_id, QUORUM_UUID_SIZE) != 0)
 		return id;
 	id.term = (QuorumTerm) who->boot_nonce;
@@ -302,7 +305,7 @@ pgq_answer_challenge(PgqPeer *peer, uint64 now)
 {
 	PgqLink    *link = &peer->link;
 	PgqHello	hello = {
-		.invite = pgq_is_zero_uuid(peer->member.uuid),
+		.invite = !quorum_member_joined(&peer->member),
 		.later_set = peer->offers_set,
 		.target = peer->member.id,
 		.who = pgq_transport->identity

@@ -86,15 +86,6 @@ pgq_identity_set(PgqIdentity *identity, const QuorumHardState *hard)
 	identity->system_identifier = hard->system_identifier;
 }
 
-bool
-pgq_is_zero_uuid(const uint8 *uuid)
-{
-	for (int i = 0; i < QUORUM_UUID_SIZE; i++)
-		if (uuid[i] != 0)
-			return false;
-	return true;
-}
-
 /* Both are members: of the same cluster, and is it the incarnation we know? */
 static PgqVerdict
 judge_member(const PgqIdentity *who)
@@ -106,7 +97,7 @@ judge_member(const PgqIdentity *who)
 		return PGQ_VERDICT_OTHER_CLUSTER;
 	if (who->system_identifier != self->system_identifier)
 		return PGQ_VERDICT_OTHER_SYSTEM;
-	if (peer != NULL && !pgq_is_zero_uuid(peer->member.uuid) &&
+	if (peer != NULL && quorum_member_joined(&peer->member) &&
 		memcmp(who->uuid, peer->member.uuid, QUORUM_UUID_SIZE) != 0)
 		return PGQ_VERDICT_OTHER_INCARNATION;
 	return PGQ_VERDICT_ACCEPTED;
@@ -145,7 +136,7 @@ pgq_judge_hello(const PgqIdentity *who, QuorumNodeId target, bool later_set)
 	if (who->member)
 		return judge_member(who);
 	/* an invited server that refuses to join says so before it is a member */
-	return peer != NULL && pgq_is_zero_uuid(peer->member.uuid) ?
+	return peer != NULL && !quorum_member_joined(&peer->member) ?
 		PGQ_VERDICT_ACCEPTED : PGQ_VERDICT_NO_MEMBER;
 }
 
@@ -178,7 +169,7 @@ PgqVerdict
 pgq_judge_welcome(const PgqPeer *peer, const PgqIdentity *who)
 {
 	if (!who->member)
-		return pgq_is_zero_uuid(peer->member.uuid) ?
+		return !quorum_member_joined(&peer->member) ?
 			PGQ_VERDICT_ACCEPTED : PGQ_VERDICT_NO_MEMBER;
 	if (who->node_id != peer->member.id)
 		return PGQ_VERDICT_OTHER_NODE;
