@@ -37,15 +37,6 @@ static const char *const purpose_labels[] = {
 	[PGQ_KEY_MIGRATION] = "pg_quorum 2 migration",
 };
 
-/* Return the value of a lower-case hex digit, or -1. */
-static int
-hex_value(char digit)
-{
-	const char *found = memchr(hex_digits, digit, sizeof(hex_digits) - 1);
-
-	return found != NULL ? (int) (found - hex_digits) : -1;
-}
-
 /* Return true if the line is exactly the prefix followed by a key in hex. */
 static bool
 is_key_line(const char *line, size_t size, const char *prefix)
@@ -55,7 +46,7 @@ is_key_line(const char *line, size_t size, const char *prefix)
 	if (size != start + KEY_HEX_SIZE || memcmp(line, prefix, start) != 0)
 		return false;
 	for (size_t i = start; i < size; i++)
-		if (hex_value(line[i]) < 0)
+		if (memchr(hex_digits, line[i], sizeof(hex_digits) - 1) == NULL)
 			return false;
 	return true;
 }
@@ -139,7 +130,7 @@ pgq_secret_derive_key(uint8_t *key, const void *line, size_t size, PgqKeyPurpose
 		return false;
 	hex = (const char *) line + strlen(PGQ_WITNESS_KEY_PREFIX);
 	for (int i = 0; i < PGQ_KEY_SIZE; i++, hex += 2)
-		key[i] = (uint8_t) (hex_value(hex[0]) * 16 + hex_value(hex[1]));
+		key[i] = (uint8_t) (OPENSSL_hexchar2int(hex[0]) * 16 + OPENSSL_hexchar2int(hex[1]));
 	return true;
 }
 
