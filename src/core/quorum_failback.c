@@ -76,14 +76,10 @@ find_preferred_successor(const QuorumNode *node)
 static void
 start_switchover(QuorumNode *node, QuorumUpdate *update, int index)
 {
-	QuorumAdmin admin;
+	QuorumAdmin admin = quorum_transfer_request(node, index, QUORUM_HANDOVER_PREFERRED,
+												FAILBACK_TIMEOUT_US);
 
-	memset(&admin, 0, sizeof(admin));
-	admin.type = QUORUM_ADMIN_SWITCHOVER;
-	admin.cause = QUORUM_HANDOVER_PREFERRED;
-	admin.limit_us = FAILBACK_TIMEOUT_US + quorum_write_allowance(node);
 	admin.keeps_slots = true;
-	memcpy(admin.name, node->hard.members.members[index].name, sizeof(admin.name));
 	(void) quorum_transfer_start(node, update, &admin);
 }
 

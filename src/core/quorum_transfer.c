@@ -243,6 +243,22 @@ await_replay(QuorumNode *node, QuorumUpdate *update)
 	come_to_rest(node, update);
 }
 
+/*
+ * Return the request for a handover that the leader starts without a local caller.  An index of -1
+ * leaves the choice of the target to quorum_transfer_start().
+ */
+QuorumAdmin
+quorum_transfer_request(const QuorumNode *node, int index, QuorumHandoverCause cause,
+						QuorumTime limit_us)
+{
+	QuorumAdmin admin = {.type = QUORUM_ADMIN_SWITCHOVER, .cause = cause};
+
+	admin.limit_us = limit_us + quorum_write_allowance(node);
+	if (index >= 0)
+		memcpy(admin.name, node->hard.members.members[index].name, sizeof(admin.name));
+	return admin;
+}
+
 QuorumRefusal
 quorum_transfer_start(QuorumNode *node, QuorumUpdate *update, const QuorumAdmin *admin)
 {
