@@ -166,7 +166,6 @@ quorum_estimate_loss(const QuorumNode *node, QuorumLoss *loss)
 	loss->known = loss->certain || reached > 0;
 	if (reached == 0)
 		return;
-	loss->known = true;
 	if (!loss->certain)
 		loss->time_us = trail->heard_at - trail->marks[reached - 1].at + trail->lease_us;
 	loss->bytes = QUORUM_TRAIL_BEATS * trail->burst;

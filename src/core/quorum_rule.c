@@ -48,9 +48,3 @@ quorum_held_by_rule(const QuorumNode *node, const QuorumSyncRule *rule)
 	held = quorum_nth_largest(flushed, count, rule->need);
 	return held < node->facts.position.lsn ? held : node->facts.position.lsn;
 }
-
-bool
-quorum_rule_held(const QuorumNode *node, const QuorumSyncRule *rule, QuorumLsn lsn)
-{
-	return quorum_held_by_rule(node, rule) >= lsn;
-}
