@@ -109,14 +109,7 @@ replace_handler(HeldSignal *signal)
 		(void) sigaction(signal->number, &signal->real, NULL);
 }
 
-static void
-pgq_held_signals_begin(void)
-{
-	replace_handler(&cancel);
-	replace_handler(&terminate);
-}
-
-/* Likewise, but what comes next is held back again.  Also from a handler of another signal. */
+/* Pass the held signals to the session's handlers.  May be called in signal context. */
 static void
 pgq_held_signals_deliver(void)
 {
@@ -129,22 +122,6 @@ pgq_held_signals_deliver(void)
 		signals[i]->came = 0;
 		hand_on(signals[i], &signals[i]->info, NULL);
 	}
-}
-
-/* What came meanwhile arrives now. */
-static void
-pgq_held_signals_end(void)
-{
-	(void) sigaction(cancel.number, &cancel.real, NULL);
-	(void) sigaction(terminate.number, &terminate.real, NULL);
-	pgq_held_signals_deliver();
-}
-
-/* A terminate is being held back. */
-static bool
-pgq_held_signals_terminate(void)
-{
-	return terminate.came != 0;
 }
 
 /* ---------------------------------------------------------------------------------------------- */
@@ -207,7 +184,9 @@ pgq_commit_wait_end(void)
 	if (!shielded)
 		return;
 	disable_timeout(watch_timeout, false);
-	pgq_held_signals_end();
+	(void) sigaction(cancel.number, &cancel.real, NULL);
+	(void) sigaction(terminate.number, &terminate.real, NULL);
+	pgq_held_signals_deliver();
 }
 
 /*
@@ -259,7 +238,10 @@ hold_signals(void)
 
 	/* A second replacement would save our own handler as the session's. */
 	if (!commit_wait.shielded)
-		pgq_held_signals_begin();
+	{
+		replace_handler(&cancel);
+		replace_handler(&terminate);
+	}
 	commit_wait.shielded = true;
 
 	/* what came just before would end that wait; here it can still end the transaction */
@@ -289,7 +271,7 @@ watch_commit(void)
 	if (pgq_gate_revoke_lease_if_expired())
 	{
 		let_client_go("closed the client connection");
-		if (commit_wait.prepared ? shutdown_has_waited() : pgq_held_signals_terminate())
+		if (commit_wait.prepared ? shutdown_has_waited() : terminate.came)
 		{
 			if (commit_wait.prepared && pgq_layout_has_other_utility_hook)
 				_exit(2);
@@ -298,7 +280,7 @@ watch_commit(void)
 		}
 		return;
 	}
-	if (pgq_held_signals_terminate() && pgq_now_boot() - terminate.came_at > TERMINATE_LIMIT_US)
+	if (terminate.came && pgq_now_boot() - terminate.came_at > TERMINATE_LIMIT_US)
 		let_client_go("terminated while it waited");
 }
 
@@ -376,7 +358,7 @@ why_outcome_is_unknown(void)
 		return pgq_gate_refusal_reason();
 	if (pg_atomic_read_u64(&pgq_shared->fence_term) != commit_wait.fence_term)
 		return "A newer election term has begun.";
-	if (ProcDiePending || pgq_held_signals_terminate())
+	if (ProcDiePending || terminate.came)
 		return "The session was terminated while it was waiting for the quorum.";
 	return NULL;
 }

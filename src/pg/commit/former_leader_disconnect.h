@@ -9,8 +9,6 @@
 
 struct Port;
 
-struct Port;
-
 extern bool pgq_was_primary_before_boot(void);
 extern void pgq_misrouted_start_window_if_was_primary(bool was_primary);
 
