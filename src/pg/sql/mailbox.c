@@ -21,7 +21,6 @@ static void wait_for_outcome(uint64 id, int64 timeout_us, PgqRequest *outcome);
 static uint64 put_request(const QuorumAdmin *wanted);
 static bool poll_request(uint64 id, PgqRequest *outcome);
 static void withdraw_request(uint64 id);
-static bool request_taken(uint64 id);
 
 QuorumNodeId
 pgq_ask_worker(const QuorumAdmin *wanted, int64 timeout_us)
@@ -69,6 +68,18 @@ pgq_try_worker(const QuorumAdmin *wanted, int64 timeout_us)
 	return !outcome.failed;
 }
 
+/* Return a copy of the last request on this server, with its outcome if it has one. */
+static PgqRequest
+copy_last_request(void)
+{
+	PgqRequest	last;
+
+	LWLockAcquire(pgq_shared->lock, LW_SHARED);
+	last = pgq_shared->request;
+	LWLockRelease(pgq_shared->lock);
+	return last;
+}
+
 /*
  * If no caller has received the outcome of the last request, and that has this type, wait for it.
  * Returns true if there is such a request, and it has succeeded.
@@ -76,11 +87,8 @@ pgq_try_worker(const QuorumAdmin *wanted, int64 timeout_us)
 bool
 pgq_request_resume(QuorumAdminType type, int64 timeout_us)
 {
-	PgqRequest	last;
+	PgqRequest	last = copy_last_request();
 
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	last = pgq_shared->request;
-	LWLockRelease(pgq_shared->lock);
 	if (!last.taken || last.collected || last.admin.type != type)
 		return false;
 	wait_for_outcome(last.id, timeout_us, &last);
@@ -101,7 +109,7 @@ wait_for_outcome(uint64 id, int64 timeout_us, PgqRequest *outcome)
 				ereport(ERROR,
 						(errcode(ERRCODE_QUERY_CANCELED),
 						 errmsg("the pg_quorum worker has not completed the request yet"),
-						 request_taken(id) ?
+						 outcome->taken ?
 						 errdetail("The request is still being processed.") :
 						 errdetail("The pg_quorum worker did not accept the request, so the "
 								   "request was withdrawn."),
@@ -134,15 +142,11 @@ same_request(const QuorumAdmin *a, const QuorumAdmin *b)
 bool
 pgq_request_is_repeated(const QuorumAdmin *wanted)
 {
-	const PgqRequest *last = &pgq_shared->request;
-	bool		is_repeated;
+	PgqRequest	last = copy_last_request();
 
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	is_repeated = last->id != 0 && same_request(&last->admin, wanted) &&
-		(!last->failed || last->refusal == QUORUM_REFUSAL_NOT_DONE_YET ||
-		 last->refusal == QUORUM_REFUSAL_OTHER_CHANGE || last->refusal == QUORUM_REFUSAL_NO_MEMBER);
-	LWLockRelease(pgq_shared->lock);
-	return is_repeated;
+	return last.id != 0 && same_request(&last.admin, wanted) &&
+		(!last.failed || last.refusal == QUORUM_REFUSAL_NOT_DONE_YET ||
+		 last.refusal == QUORUM_REFUSAL_OTHER_CHANGE || last.refusal == QUORUM_REFUSAL_NO_MEMBER);
 }
 
 static int
@@ -181,13 +185,9 @@ describe_request(const QuorumAdmin *request)
 bool
 pgq_request_under_way(QuorumAdminType type)
 {
-	bool		under_way;
+	PgqRequest	last = copy_last_request();
 
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	under_way = pgq_shared->request.id != 0 && !pgq_shared->request.done &&
-		pgq_shared->request.admin.type == type;
-	LWLockRelease(pgq_shared->lock);
-	return under_way;
+	return last.id != 0 && !last.done && last.admin.type == type;
 }
 
 /*
@@ -259,17 +259,6 @@ poll_request(uint64 id, PgqRequest *outcome)
 				 errmsg("the pg_quorum background worker has exited"),
 				 errhint("See the server log for the reason.")));
 	return outcome->done;
-}
-
-static bool
-request_taken(uint64 id)
-{
-	bool		taken;
-
-	LWLockAcquire(pgq_shared->lock, LW_SHARED);
-	taken = pgq_shared->request.id == id && pgq_shared->request.taken;
-	LWLockRelease(pgq_shared->lock);
-	return taken;
 }
 
 /* The caller goes away: a request that nobody has looked at shall not happen later. */
