@@ -34,6 +34,7 @@
 #include "base/history.h"
 #include "base/stat_cache.h"
 #include "base/stop_backend.h"
+#include "base/try_catch.h"
 #include "session_disk_usage.h"
 #include "wal/wal_space_thresholds.h"
 #include "worker.h"
@@ -491,6 +492,12 @@ track_latest_handover(const PgqHistoryEntry *entry, void *arg)
 		*at = Max(*at, entry->at);
 }
 
+static void
+read_latest_handover(void *at)
+{
+	pgq_history_read(track_latest_handover, at);
+}
+
 /*
  * Return true if the event history shows a handover within HANDOVER_COOLDOWN_US.  Errors from
  * reading the history are ignored, because they must not terminate the quorum worker.  The history
@@ -501,24 +508,14 @@ handed_over_recently(void)
 {
 	static TimestampTz at = 0;
 	static uint64 read_at = 0;
-	MemoryContext context = CurrentMemoryContext;
 	TimestampTz now = GetCurrentTimestamp();
 
-	PG_TRY();
+	if (read_at == 0 || pgq_now_mono() - read_at >= SECOND_US)
 	{
-		if (read_at == 0 || pgq_now_mono() - read_at >= SECOND_US)
-		{
-			read_at = pgq_now_mono();
-			at = 0;
-			pgq_history_read(track_latest_handover, &at);
-		}
+		read_at = pgq_now_mono();
+		at = 0;
+		(void) pgq_try_catch(read_latest_handover, &at);
 	}
-	PG_CATCH();
-	{
-		MemoryContextSwitchTo(context);
-		FlushErrorState();
-	}
-	PG_END_TRY();
 	return at != 0 && at <= now && now - at < HANDOVER_COOLDOWN_US;
 }
 
