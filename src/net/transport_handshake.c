@@ -152,6 +152,16 @@ tell_removed(PgqLink *link, const PgqHello *hello, uint64 now)
 	return send_welcome(link, PGQ_VERDICT_NO_MEMBER, &pgq_transport->former, now);
 }
 
+/* Count and log a connection that does not begin with a handshake.  Returns false. */
+static bool
+reject_garbage(const PgqLink *link, const char *reason)
+{
+	pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
+	pgq_log(PGQ_LOG_GARBAGE, "dropped a connection from %s to the quorum port: %s",
+			link->from_text, reason);
+	return false;
+}
+
 static void
 log_tls_failure(const PgqLink *link)
 {
@@ -164,12 +174,7 @@ log_tls_failure(const PgqLink *link)
 	else if (link->tls.key_offered)
 		log_wrong_secret(link);
 	else
-	{
-		pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
-		pgq_log(PGQ_LOG_GARBAGE,
-				"dropped a connection from %s to the quorum port: it does not use the pg_quorum protocol",
-				link->from_text);
-	}
+		(void) reject_garbage(link, "it does not use the pg_quorum protocol");
 }
 
 /*
@@ -231,12 +236,7 @@ pgq_hello_may_come(const PgqLink *link)
 {
 	const char *misfit = pgq_head_misfit(link->in, link->in_size);
 
-	if (misfit == NULL)
-		return true;
-	pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
-	pgq_log(PGQ_LOG_GARBAGE, "dropped a connection from %s to the quorum port: %s",
-			link->from_text, misfit);
-	return false;
+	return misfit == NULL || reject_garbage(link, misfit);
 }
 
 bool
@@ -247,13 +247,7 @@ pgq_answer_hello(PgqLink *link, uint64 now)
 	PgqVerdict	verdict;
 
 	if (!pgq_hello_read(link->in, &hello, &link->nonces))
-	{
-		pgq_host_count(PGQ_COUNT_REJECTED_GARBAGE);
-		pgq_log(PGQ_LOG_GARBAGE,
-				"dropped a connection from %s to the quorum port: its handshake message has unknown flags",
-				link->from_text);
-		return false;
-	}
+		return reject_garbage(link, "its handshake message has unknown flags");
 	link->secret = pgq_hello_verify(link->in, &link->nonces, secrets);
 	if (link->secret < 0 || !is_key_allowed(link, &hello))
 	{
