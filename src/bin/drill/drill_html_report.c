@@ -4,11 +4,9 @@
  *
  * The page has no external resources and no scripts, so it can be archived for an audit.  The
  * phases in each chart are also given as a list.  All strings that come from the cluster must go
- * through append_html_escaped().
+ * through html_escaped().
  */
 #include "cmd_drill.h"
-
-#include <time.h>
 
 #include "drill_report_style.h"
 #include "http/http.h"
@@ -49,39 +47,36 @@ drill_format_duration(int64 us)
 	return pnstrdup(text, buf.length);
 }
 
-/* Append text, which may be NULL, escaped for HTML content or a quoted attribute. */
-static void
-append_html_escaped(PQExpBuffer page, const char *text)
+/* Return the text, which may be NULL, escaped for HTML content or a quoted attribute. */
+static const char *
+html_escaped(const char *text)
 {
 	HttpBuffer	buf;
 	size_t		size;
 
 	if (text == NULL)
-		return;
+		return "";
 	size = strlen(text) * strlen("&quot;") + 1;
-	http_buf_init(&buf, pg_malloc(size), size);
+	http_buf_init(&buf, pg_malloc0(size), size);
 	http_buf_append_html_escaped(&buf, text);
-	appendBinaryPQExpBuffer(page, buf.bytes, buf.length);
-	free(buf.bytes);
+	return buf.bytes;
 }
 
-static void
-append_utc_time(PQExpBuffer page, int64 wall_us)
+static char *
+format_utc_time(int64 wall_us)
 {
-	time_t		seconds = (time_t) (wall_us / 1000000);
-	struct tm	parts;
 	char		text[32];
+	HttpBuffer	buf;
 
-	(void) strftime(text, sizeof(text), "%Y-%m-%d %H:%M:%S", gmtime_r(&seconds, &parts));
-	appendPQExpBufferStr(page, text);
+	http_buf_init(&buf, text, sizeof(text));
+	http_buf_append_timestamp(&buf, wall_us, 0);
+	return pnstrdup(text, buf.length);
 }
 
 static void
 append_table_cell(PQExpBuffer page, const char *column, const char *text)
 {
-	appendPQExpBuffer(page, "<td role=\"cell\" data-name=\"%s\">", column);
-	append_html_escaped(page, text);
-	appendPQExpBufferStr(page, "</td>");
+	appendPQExpBuffer(page, "<td role=\"cell\" data-name=\"%s\">%s</td>", column, html_escaped(text));
 }
 
 /* ---- SVG chart ---- */
@@ -126,9 +121,8 @@ append_ack_marks(PQExpBuffer page, const DrillRound *round)
 static void
 append_svg_label(PQExpBuffer page, const char *x, const char *anchor, int y, const char *text)
 {
-	appendPQExpBuffer(page, "<text x=\"%s\" y=\"%d\" text-anchor=\"%s\">", x, y, anchor);
-	append_html_escaped(page, text);
-	appendPQExpBufferStr(page, "</text>");
+	appendPQExpBuffer(page, "<text x=\"%s\" y=\"%d\" text-anchor=\"%s\">%s</text>", x, y, anchor,
+					  html_escaped(text));
 }
 
 static char *
@@ -143,11 +137,9 @@ append_round_chart(PQExpBuffer page, const DrillRound *round)
 {
 	int64		at = 0;
 
-	appendPQExpBufferStr(page, "<svg role=\"img\" aria-label=\"");
-	append_html_escaped(page, psprintf("%s acknowledged writes; writes then stopped for %s, until "
-									   "%s acknowledged them.", round->old_leader,
-									   drill_format_duration(round->gap_us), round->new_leader));
-	appendPQExpBufferStr(page, "\">");
+	appendPQExpBuffer(page, "<svg role=\"img\" aria-label=\"%s acknowledged writes; writes then stopped "
+					  "for %s, until %s acknowledged them.\">", html_escaped(round->old_leader),
+					  drill_format_duration(round->gap_us), html_escaped(round->new_leader));
 	append_svg_label(page, "0", "start", 14, psprintf("writes on %s", truncate_name(round->old_leader)));
 	append_svg_label(page, "100%", "end", 14, psprintf("writes on %s", truncate_name(round->new_leader)));
 	append_svg_rect(page, "gap", 20, 80, 32, 2);
@@ -174,18 +166,12 @@ append_page_header(PQExpBuffer page, const DrillReport *report)
 	appendPQExpBufferStr(page, html_head);
 	appendPQExpBuffer(page, "<title>Failover drill: %s</title>\n%s</head>\n<body>\n<main>\n", word,
 					  html_style);
-	appendPQExpBuffer(page, "<header>\n<h1>Failover drill: <span class=\"%s\">%s</span></h1>\n<p>",
-					  report->passed ? "ok" : "error", word);
-	append_html_escaped(page, report->summary);
-	appendPQExpBufferStr(page, ".</p>\n<p>" DRILL_CAVEAT "</p>\n<p class=\"quiet\">");
-	append_utc_time(page, report->started_at);
-	appendPQExpBufferStr(page, " to ");
-	append_utc_time(page, report->ended_at);
-	appendPQExpBufferStr(page, " UTC, by role ");
-	append_html_escaped(page, PQuser(leader));
-	appendPQExpBufferStr(page, " in database ");
-	append_html_escaped(page, PQdb(leader));
-	appendPQExpBufferStr(page, ", with pg_quorum " PGQ_VERSION "</p>\n</header>\n");
+	appendPQExpBuffer(page, "<header>\n<h1>Failover drill: <span class=\"%s\">%s</span></h1>\n<p>%s.</p>\n",
+					  report->passed ? "ok" : "error", word, html_escaped(report->summary));
+	appendPQExpBuffer(page, "<p>" DRILL_CAVEAT "</p>\n<p class=\"quiet\">%s to %s UTC, ",
+					  format_utc_time(report->started_at), format_utc_time(report->ended_at));
+	appendPQExpBuffer(page, "by role %s in database %s, with pg_quorum " PGQ_VERSION "</p>\n</header>\n",
+					  html_escaped(PQuser(leader)), html_escaped(PQdb(leader)));
 }
 
 static void
@@ -217,13 +203,10 @@ append_round_section(PQExpBuffer page, const DrillRound *round, int number)
 	static const char *const words[DRILL_FAULTS] = {"switches over", "is killed", "is frozen"};
 	int64		since = 0;		/* time since the start of the downtime, as in the chart */
 
-	appendPQExpBuffer(page, "<section aria-labelledby=\"r%d\">\n<h2 id=\"r%d\">Round %d: ", number,
-					  number, number);
-	append_html_escaped(page, psprintf("%s %s", round->old_leader, words[round->fault]));
-	appendPQExpBuffer(page, "</h2>\n<p>No write was acknowledged for <strong>%s</strong>. Then ",
-					  drill_format_duration(round->gap_us));
-	append_html_escaped(page, round->new_leader);
-	appendPQExpBufferStr(page, " accepted writes.</p>\n");
+	appendPQExpBuffer(page, "<section aria-labelledby=\"r%d\">\n<h2 id=\"r%d\">Round %d: %s %s</h2>\n",
+					  number, number, number, html_escaped(round->old_leader), words[round->fault]);
+	appendPQExpBuffer(page, "<p>No write was acknowledged for <strong>%s</strong>. Then %s accepted writes.</p>\n",
+					  drill_format_duration(round->gap_us), html_escaped(round->new_leader));
 	append_round_chart(page, round);
 	appendPQExpBufferStr(page, "<ol>");
 	for (int i = 0; i < round->phase_count; i++)
@@ -232,12 +215,11 @@ append_round_section(PQExpBuffer page, const DrillRound *round, int number)
 		appendPQExpBuffer(page, "<li class=\"c%d\">%s <span class=\"quiet\">after %s</span></li>", i,
 						  round->phases[i].name, drill_format_duration(since));
 	}
-	appendPQExpBufferStr(page, "</ol>\n<p class=\"quiet\">");
-	append_utc_time(page, round->at);
+	appendPQExpBuffer(page, "</ol>\n<p class=\"quiet\">%s", format_utc_time(round->at));
 	appendPQExpBuffer(page, " UTC. " INT64_FORMAT " rows were acknowledged, %s lost. ", round->rows,
 					  round->lost == 0 ? "none was" : psprintf(INT64_FORMAT " were", round->lost));
-	append_html_escaped(page, round->old_leader);
-	appendPQExpBuffer(page, " was healthy again after %s.", drill_format_duration(round->recovery_us));
+	appendPQExpBuffer(page, "%s was healthy again after %s.", html_escaped(round->old_leader),
+					  drill_format_duration(round->recovery_us));
 	if (round->later_gap_us > round->gap_us)
 		appendPQExpBuffer(page, " Later, writes stopped again for %s.", drill_format_duration(round->later_gap_us));
 	appendPQExpBufferStr(page, "</p>\n</section>\n");
@@ -252,9 +234,8 @@ append_members_table(PQExpBuffer page, const Survey *survey)
 	{
 		const Member *member = &survey->members[i];
 
-		appendPQExpBufferStr(page, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\">");
-		append_html_escaped(page, member->name);
-		appendPQExpBufferStr(page, "</th>");
+		appendPQExpBuffer(page, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\">%s</th>",
+						  html_escaped(member->name));
 		append_table_cell(page, "Kind", member->kind);
 		append_table_cell(page, "Host", member->host);
 		append_table_cell(page, "PostgreSQL",
