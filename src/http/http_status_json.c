@@ -17,11 +17,11 @@
  */
 #define PATRONI_VERSION		"4.1.4"
 
-/* Append "name": "value" with the value escaped.  The caller adds any separating comma. */
+/* Append the punctuation in "before", and then "name": "value" with the value escaped. */
 static void
-add_string_field(HttpBuffer *body, const char *name, const char *value)
+add_string_field(HttpBuffer *body, const char *before, const char *name, const char *value)
 {
-	http_buf_printf(body, "\"%s\": \"", name);
+	http_buf_printf(body, "%s\"%s\": \"", before, name);
 	http_buf_append_json_escaped(body, value);
 	http_buf_append(body, "\"");
 }
@@ -58,7 +58,7 @@ add_role_fields(const HttpSnapshot *snapshot, const HttpLiveStatus *live, HttpBu
 {
 	HttpRole	role = http_health_local_role(snapshot, live);
 
-	add_string_field(body, "role", role == HTTP_PRIMARY ? "primary" :
+	add_string_field(body, ", ", "role", role == HTTP_PRIMARY ? "primary" :
 					 role == HTTP_STANDBY_LEADER ? "standby_leader" :
 					 role == HTTP_WITNESS ? "witness" : "replica");
 	if (role == HTTP_SYNC_STANDBY)
@@ -106,12 +106,9 @@ add_replication_array(const HttpSnapshot *snapshot, HttpBuffer *body)
 		http_buf_append(body, separator);
 		separator = ", ";
 		/* The user name would require catalog access, which this process does not have. */
-		http_buf_append(body, "{\"usename\": null, ");
-		add_string_field(body, "application_name", member->member.name);
-		http_buf_append(body, ", ");
-		add_string_field(body, "client_addr", member->member.host);
-		http_buf_append(body, ", ");
-		add_string_field(body, "state", snapshot->members[i].walsender_state);
+		add_string_field(body, "{\"usename\": null, ", "application_name", member->member.name);
+		add_string_field(body, ", ", "client_addr", member->member.host);
+		add_string_field(body, ", ", "state", snapshot->members[i].walsender_state);
 		http_buf_printf(body, ", \"sync_state\": \"%s\", \"sync_priority\": %d}",
 						member->in_sync_rule ? "quorum" : "async", member->in_sync_rule);
 	}
@@ -128,9 +125,7 @@ http_render_node_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, 
 {
 	const HttpPostgresStatus *server = &snapshot->server;
 
-	http_buf_append(body, "{");
-	add_string_field(body, "state", node_state_name(snapshot, live));
-	http_buf_append(body, ", ");
+	add_string_field(body, "{", "state", node_state_name(snapshot, live));
 	add_role_fields(snapshot, live, body);
 	if (server->present)
 	{
@@ -151,14 +146,10 @@ http_render_node_json(const HttpSnapshot *snapshot, const HttpLiveStatus *live, 
 			http_buf_append(body, ", \"pause\": true");
 		http_buf_printf(body, ", \"term\": %" PRIu32, snapshot->view.term);
 	}
-	http_buf_append(body, ", \"pg_quorum\": {");
-	add_string_field(body, "version", snapshot->version);
-	http_buf_append(body, "}, \"patroni\": {");
-	add_string_field(body, "version", PATRONI_VERSION);
-	http_buf_append(body, ", ");
-	add_string_field(body, "scope", "pg_quorum");
-	http_buf_append(body, ", ");
-	add_string_field(body, "name", snapshot->name);
+	add_string_field(body, ", \"pg_quorum\": {", "version", snapshot->version);
+	add_string_field(body, "}, \"patroni\": {", "version", PATRONI_VERSION);
+	add_string_field(body, ", ", "scope", "pg_quorum");
+	add_string_field(body, ", ", "name", snapshot->name);
 	http_buf_append(body, "}}\n");
 }
 
@@ -217,16 +208,14 @@ add_member_object(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int 
 	HttpRole	role = http_health_member_role(snapshot, live, index);
 	bool		reachable = member->is_self || member->heard;
 
-	http_buf_append(body, "{");
-	add_string_field(body, "name", member->member.name);
-	http_buf_printf(body, ", \"role\": \"%s\", ", role == HTTP_STANDBY_LEADER ? roles[role] :
+	add_string_field(body, "{", "name", member->member.name);
+	http_buf_printf(body, ", \"role\": \"%s\"", role == HTTP_STANDBY_LEADER ? roles[role] :
 					member->is_leader ? "leader" : roles[role]);
-	add_string_field(body, "state", !reachable ? "stopped" : member->recovering ? "starting" :
+	add_string_field(body, ", ", "state", !reachable ? "stopped" : member->recovering ? "starting" :
 					 role == HTTP_NOT_READY ? "not ready" :
 					 member->is_leader || role == HTTP_WITNESS ||
 					 http_member_lacks_stream(snapshot, live, index) ? "running" : "streaming");
-	http_buf_append(body, ", ");
-	add_string_field(body, "host", member->member.host);
+	add_string_field(body, ", ", "host", member->member.host);
 	if (member->member.pg_port != 0)
 		http_buf_printf(body, ", \"port\": %d", member->member.pg_port);
 	if (member->position.tli != 0)

@@ -4,8 +4,8 @@
  *
  * The page shows the cluster's health, its problems, its members and the recent changes of leader.
  * It consists of plain tables and lists and is readable without JavaScript; the script (page.js)
- * only reloads it.  Every string that comes from the cluster must be added with
- * http_buf_append_html_escaped().
+ * only reloads it.  Every string that comes from the cluster must be added with add_value()
+ * or http_buf_append_html_escaped().
  */
 #include "http_status_page.h"
 
@@ -48,12 +48,13 @@ add_size(HttpBuffer *body, int64_t bytes)
 	http_buf_printf(body, unit == 0 || size >= 100 ? "%.0f %s" : "%.1f %s", size, units[unit]);
 }
 
+/* Append a string that comes from the cluster, escaped, between two pieces of markup. */
 static void
-add_code(HttpBuffer *body, const char *command)
+add_value(HttpBuffer *body, const char *before, const char *value, const char *after)
 {
-	http_buf_append(body, "<code>");
-	http_buf_append_html_escaped(body, command);
-	http_buf_append(body, "</code>");
+	http_buf_append(body, before);
+	http_buf_append_html_escaped(body, value);
+	http_buf_append(body, after);
 }
 
 /* Append a text, with each command in double quotes set as code. */
@@ -69,7 +70,7 @@ add_text_with_commands(HttpBuffer *body, const char *text)
 		(void) snprintf(part, sizeof(part), "%.*s", (int) (begin - text), text);
 		http_buf_append_html_escaped(body, part);
 		(void) snprintf(part, sizeof(part), "%.*s", (int) (end - begin - 1), begin + 1);
-		add_code(body, part);
+		add_value(body, "<code>", part, "</code>");
 		text = end + 1;
 	}
 	http_buf_append_html_escaped(body, text);
@@ -144,19 +145,13 @@ add_problem(const HttpSnapshot *snapshot, const PgqProblem *problem, HttpBuffer 
 
 	/* This text is the member's own reason, which calls the member "it". */
 	if (problem->kind == PGQ_PROBLEM_NO_LEADER)
-	{
-		http_buf_append_html_escaped(body, snapshot->name);
-		http_buf_append(body, ": ");
-	}
+		add_value(body, "", snapshot->name, ": ");
 	add_text_with_commands(body, problem->text);
 	http_buf_append(body, "</strong>. ");
 	if (pgq_problem_advice(problem, text) != NULL)
 		add_text_with_commands(body, text);
 	if (pgq_problem_command(problem, "DIRECTORY", text, sizeof(text)) != NULL)
-	{
-		http_buf_append(body, " ");
-		add_code(body, text);
-	}
+		add_value(body, " <code>", text, "</code>");
 	http_buf_append(body, "</li>\n");
 }
 
@@ -209,16 +204,10 @@ add_health_banner(const HttpSnapshot *snapshot, const PgqHealthReport *report, H
 	for (int i = 0; i < report->problem_count; i++)
 		add_problem(snapshot, &report->problems[i], body);
 	if (snapshot->restart_progress[0] != '\0')
-	{
-		http_buf_append(body, "<li>Rolling restart: ");
-		http_buf_append_html_escaped(body, snapshot->restart_progress);
-		http_buf_append(body, "</li>\n");
-	}
+		add_value(body, "<li>Rolling restart: ", snapshot->restart_progress, "</li>\n");
 	if (snapshot->notice.text[0] != '\0' && !report_contains_text(report, snapshot->notice.text))
 	{
-		http_buf_append(body, "<li>");
-		http_buf_append_html_escaped(body, snapshot->name);
-		http_buf_append(body, ": ");
+		add_value(body, "<li>", snapshot->name, ": ");
 		add_text_with_commands(body, snapshot->notice.text);
 		http_buf_append(body, "</li>\n");
 	}
@@ -227,9 +216,7 @@ add_health_banner(const HttpSnapshot *snapshot, const PgqHealthReport *report, H
 	http_buf_append(body, "<p class=\"quiet\">");
 	if (snapshot->is_member)
 		http_buf_printf(body, "Term %" PRIu32 ", ", snapshot->view.term);
-	http_buf_append(body, "as ");
-	http_buf_append_html_escaped(body, snapshot->name);
-	http_buf_append(body, " reports it at ");
+	add_value(body, "as ", snapshot->name, " reports it at ");
 	http_buf_append_timestamp(body, snapshot->taken_at, 0);
 	http_buf_append(body, " UTC</p>\n</header>\n");
 }
@@ -340,10 +327,8 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 		http_member_lacks_stream(snapshot, live, index) ? "waits" :
 		member->report.data_age_us > 0 ? "replays its WAL late" : states[role];
 
-	http_buf_append(body, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\">");
-	http_buf_append_html_escaped(body, member->member.name);
-	http_buf_append(body, "<small>");
-	http_buf_append_html_escaped(body, member->member.host);
+	add_value(body, "<tr role=\"row\"><th scope=\"row\" role=\"rowheader\">", member->member.name, "");
+	add_value(body, "<small>", member->member.host, "");
 	if (member->member.pg_port != 0)
 		http_buf_printf(body, ":%d", member->member.pg_port);
 	http_buf_printf(body, "</small></th><td role=\"cell\" data-name=\"Role\"><div>%s</div></td>",
@@ -382,9 +367,7 @@ add_members_section(const HttpSnapshot *snapshot, const HttpLiveStatus *live, Ht
 						"<p>If the leader failed now, no member would take over automatically. "
 						"The leader's lease lasts ");
 		http_buf_append_duration(body, snapshot->view.lease_us);
-		http_buf_append(body, ": ");
-		http_buf_append_html_escaped(body, snapshot->lease_reason);
-		http_buf_append(body, ".</p>\n");
+		add_value(body, ": ", snapshot->lease_reason, ".</p>\n");
 	}
 	http_buf_append(body, "</section>\n");
 }
@@ -409,16 +392,9 @@ add_failover(const HttpSnapshot *snapshot, int index, HttpBuffer *body)
 
 	http_buf_append(body, "<div class=\"failover\">\n<p>");
 	if (follows_drill(snapshot, index))
-	{
-		http_buf_append(body, "Drill (");
-		http_buf_append_html_escaped(body, change[-1].detail);
-		http_buf_append(body, "): ");
-	}
-	http_buf_append(body, "<strong>");
-	http_buf_append_html_escaped(body, change->node);
-	http_buf_append(body, "</strong> ");
-	http_buf_append_html_escaped(body, change->detail);
-	http_buf_append(body, ". Writes stopped for <strong>");
+		add_value(body, "Drill (", change[-1].detail, "): ");
+	add_value(body, "<strong>", change->node, "</strong> ");
+	add_value(body, "", change->detail, ". Writes stopped for <strong>");
 	if (change->phase_ms >= 0)
 		http_buf_append_duration(body, (int64_t) (change->phase_ms * 1000));
 	else
@@ -495,12 +471,9 @@ add_findings_section(const HttpSnapshot *snapshot, const PgqHealthReport *report
 	if (snapshot->findings_outdated)
 		http_buf_append(body, "<p class=\"quiet\">The cluster has changed, so the checks are being repeated.</p>\n");
 	else if (add_findings_table(snapshot, false, body) == 0)
-	{
-		http_buf_append(body, report->problem_count == 0 ? "<p class=\"ok\">No problems were found on " :
-						"<p class=\"quiet\">No other problems were found on ");
-		http_buf_append_html_escaped(body, snapshot->name);
-		http_buf_append(body, ". The other members have their own checks.</p>\n");
-	}
+		add_value(body, report->problem_count == 0 ? "<p class=\"ok\">No problems were found on " :
+				  "<p class=\"quiet\">No other problems were found on ", snapshot->name,
+				  ". The other members have their own checks.</p>\n");
 	http_buf_printf(body, "<p data-key=\"age\" class=\"%s\">quorum.check() ran ",
 					age < CHECK_STALE_US ? "quiet" : "warning");
 	http_buf_append_duration(body, age > 0 ? age : 0);
