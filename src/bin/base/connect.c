@@ -118,14 +118,10 @@ connect_close_all(void)
 	}
 }
 
-/*
- * Return the value of a keyword in a connection string, or NULL if it has none.  conninfo may be
- * NULL.
- */
-char *
-conninfo_get_option(const char *conninfo, const char *keyword)
+/* Free the options, and return a copy of the keyword's value, or NULL if it is unset or empty. */
+static char *
+extract_option(PQconninfoOption *options, const char *keyword)
 {
-	PQconninfoOption *options = conninfo != NULL ? PQconninfoParse(conninfo, NULL) : NULL;
 	char	   *value = NULL;
 
 	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
@@ -133,6 +129,23 @@ conninfo_get_option(const char *conninfo, const char *keyword)
 			value = pg_strdup(o->val);
 	PQconninfoFree(options);
 	return value;
+}
+
+/*
+ * Return the value of a keyword in a connection string, or NULL if it has none.  conninfo may be
+ * NULL.
+ */
+char *
+conninfo_get_option(const char *conninfo, const char *keyword)
+{
+	return extract_option(conninfo != NULL ? PQconninfoParse(conninfo, NULL) : NULL, keyword);
+}
+
+/* Return the value that a connection uses for a keyword, or NULL if it has none. */
+char *
+connection_get_option(PGconn *conn, const char *keyword)
+{
+	return extract_option(PQconninfo(conn), keyword);
 }
 
 /* Append an option, unless its value is NULL or empty. */

@@ -72,14 +72,10 @@ hint_for_password_failure(const ConnSpec *spec, const char *role)
 const char *
 hint_for_missing_rule(PGconn *conn, const char *error)
 {
-	PQconninfoOption *options = PQconninfo(conn);
+	const char *sslmode = connection_get_option(conn, "sslmode");
 	const char *address = source_address_for(PQhostaddr(conn), NULL);
-	bool		needs_tls = false;
-
-	for (PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
-		needs_tls |= strcmp(o->keyword, "sslmode") == 0 && o->val != NULL &&
-			(strcmp(o->val, "require") == 0 || strstr(o->val, "verify") == o->val);
-	PQconninfoFree(options);
+	bool		needs_tls = sslmode != NULL &&
+		(strcmp(sslmode, "require") == 0 || strstr(sslmode, "verify") == sslmode);
 
 	/* After network address translation, the server's message has another address than ours. */
 	if (address != NULL && strstr(error, "pg_hba.conf") != NULL && strstr(error, address) == NULL)
