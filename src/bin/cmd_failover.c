@@ -42,7 +42,6 @@ request_election(const Survey *survey, const char *name, int seconds)
 {
 	const char *values[] = {psprintf("%d s", seconds)};
 	PGconn	   *last = NULL;
-	bool		lost;
 
 	for (int i = 0; i < survey->count; i++)
 	{
@@ -57,7 +56,7 @@ request_election(const Survey *survey, const char *name, int seconds)
 						   psprintf("\"%s\" shows the members.", command_line_for_hint("status")),
 						   name != NULL ? name : "");
 	if (admin_call_function(last, FAILOVER_SQL, 1, values, seconds * 1000 + ANSWER_MARGIN_MS,
-							&lost) != NULL)
+							NULL) != NULL)
 		return EXIT_FINE;
 	return EXIT_DEGRADED;
 }

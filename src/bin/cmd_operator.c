@@ -64,7 +64,6 @@ cmd_pause(int argc, char **argv)
 	Survey	   *survey;
 	PGresult   *result;
 	const char *values[1];
-	bool		lost;
 	const Option options[] = {COMMON_OPTIONS(&admin.common),
 	CUSTOM_OPTION("for", 0, option_set_pause, &admin.seconds), END_OF_OPTIONS};
 
@@ -72,7 +71,7 @@ cmd_pause(int argc, char **argv)
 	values[0] = psprintf("%d s", admin.seconds > 0 ? admin.seconds : 3600);
 	result = admin_call_function(survey_connect_leader_or_exit(&survey, &admin.common, 0),
 								 "SELECT pg_catalog.date_trunc('second', quorum.pause($1::interval)) AS until", 1,
-								 values, ANSWER_MS, &lost);
+								 values, ANSWER_MS, NULL);
 	if (result == NULL)
 		return EXIT_DEGRADED;
 	printf("automatic failover is paused until %s; \"%s\" ends the pause earlier\n",
@@ -95,10 +94,9 @@ static int
 resume_on_leader(const CommonOptions *common, int wait_seconds)
 {
 	Survey	   *survey;
-	bool		lost;
 
 	if (admin_call_function(survey_connect_leader_or_exit(&survey, common, wait_seconds), "SELECT quorum.resume()", 0,
-							NULL, ANSWER_MS, &lost) == NULL)
+							NULL, ANSWER_MS, NULL) == NULL)
 		return EXIT_DEGRADED;
 	printf("automatic failover is on again\n");
 	return EXIT_FINE;
@@ -114,14 +112,13 @@ resume_without_leader(const CommonOptions *common, const Survey *survey)
 	{
 		const Member *member = &survey->members[i];
 		PGresult   *result;
-		bool		lost;
 
 		if (member->endpoint == NULL)
 			continue;
 		result = query(member->endpoint->conn, "SELECT quorum.resume()", 0, NULL, ANSWER_MS, NULL, NULL);
 		if (tells_of_leader(result))
 			return resume_on_leader(common, ANSWER_MS / 1000);
-		if (admin_result_or_report_error(member->endpoint->conn, result, &lost) == NULL)
+		if (admin_result_or_report_error(member->endpoint->conn, result, NULL) == NULL)
 			continue;
 		if (strcmp(member->kind, "voter") != 0)
 			continue;
@@ -162,9 +159,8 @@ set_one(const AdminOptions *admin, PGconn *leader, const char *sql, const char *
 {
 	int			seconds = admin->seconds > 0 ? admin->seconds : 60;
 	const char *values[] = {admin->argument, value, psprintf("%d s", seconds)};
-	bool		lost;
 
-	if (admin_call_function(leader, sql, 3, values, (seconds + 5) * 1000, &lost) == NULL)
+	if (admin_call_function(leader, sql, 3, values, (seconds + 5) * 1000, NULL) == NULL)
 		return false;
 	printf("%s: %s\n", admin->argument, value);
 	return true;

@@ -24,7 +24,6 @@ cmd_survive(int argc, char **argv)
 	AdminOptions admin = {0};
 	Survey	   *survey;
 	const char *values[2];
-	bool		lost;
 	const Option options[] = {COMMON_OPTIONS(&admin.common), SECONDS("wait", 0, &admin.seconds),
 	END_OF_OPTIONS};
 
@@ -36,7 +35,7 @@ cmd_survive(int argc, char **argv)
 		admin.seconds = 60;
 	values[1] = psprintf("%d s", admin.seconds);
 	if (admin_call_function(survey_connect_leader_or_exit(&survey, &admin.common, 0), "SELECT quorum.survive($1, $2::interval)",
-							2, values, (admin.seconds + 5) * 1000, &lost) == NULL)
+							2, values, (admin.seconds + 5) * 1000, NULL) == NULL)
 		return EXIT_DEGRADED;
 	printf(strcmp(values[0], "zone") == 0 ? "the cluster now survives the loss of any one zone\n" :
 		   "the cluster now survives the loss of a server; zones are ignored\n");

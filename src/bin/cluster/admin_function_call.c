@@ -24,6 +24,7 @@ admin_require_member_argument(int argc, char **argv)
 /*
  * Run a query that calls a function of the extension, and return its result.  Returns NULL on
  * failure, after reporting any SQL error.  *lost is set to true if the connection was lost.
+ * "lost" may be NULL.
  */
 PGresult *
 admin_call_function(PGconn *conn, const char *sql, int count, const char *const *values,
@@ -79,12 +80,14 @@ admin_get_conn_with_execute_privilege(const Survey *survey, const Member *member
  * Check the result of a call to a function of the extension.  Returns the result if the call
  * succeeded, otherwise NULL.  An SQL error is reported, with a hint if the function does not exist
  * or permission was denied.  *lost is set to true if the connection was lost.
+ * "lost" may be NULL.
  */
 PGresult *
 admin_result_or_report_error(PGconn *conn, PGresult *result, bool *lost)
 {
-	*lost = PQstatus(conn) == CONNECTION_BAD;
-	if (result == NULL || *lost)
+	if (lost != NULL)
+		*lost = PQstatus(conn) == CONNECTION_BAD;
+	if (result == NULL || PQstatus(conn) == CONNECTION_BAD)
 		return NULL;
 	if (PQresultStatus(result) == PGRES_TUPLES_OK)
 		return result;

@@ -161,8 +161,7 @@ best_copy_make_leader(PGconn *session, const Member *chosen, const char *functio
 					  const char *confirmation)
 {
 	const char *sql = psprintf("SELECT quorum.%s($1), quorum.is_leader() AS serves", function);
-	bool		lost;
-	PGresult   *result = admin_call_function(session, sql, 1, &confirmation, 70000, &lost);
+	PGresult   *result = admin_call_function(session, sql, 1, &confirmation, 70000, NULL);
 
 	if (result == NULL)
 		return false;

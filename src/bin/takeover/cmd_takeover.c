@@ -93,9 +93,8 @@ change_membership_step(const AdminOptions *admin, PGconn *leader, const char *sq
 	int			seconds = admin->seconds > 0 ? admin->seconds : 60;
 	const char *values[] = {name, psprintf("%d s", seconds)};
 	PGresult   *result = change_membership_with_retry(leader, sql, 2, values, seconds, NULL);
-	bool		lost;
 
-	return admin_result_or_report_error(leader, result, &lost) != NULL;
+	return admin_result_or_report_error(leader, result, NULL) != NULL;
 }
 
 /*
@@ -309,7 +308,6 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 	const char *values[] = {admin->site};
 	PGconn	   *session;
 	PGresult   *found;
-	bool		lost;
 
 	if (next == NULL)
 		return EXIT_DEGRADED;
@@ -322,7 +320,7 @@ take_over_forced(const AdminOptions *admin, const Survey *survey)
 								" pg_catalog.ceil(lost_seconds * 10) / 10 AS lost_seconds,"
 								" pg_catalog.pg_size_pretty(lost_bytes) AS lost_size, certain, pg_catalog.to_char("
 								"pg_catalog.pg_last_xact_replay_timestamp(), 'HH24:MI:SS') AS last_commit"
-								" FROM quorum.check_takeover($1)", 1, values, 20000, &lost);
+								" FROM quorum.check_takeover($1)", 1, values, 20000, NULL);
 	if (found == NULL)
 		return EXIT_DEGRADED;
 	best_copy_warn_unless_chosen(survey, next);
