@@ -115,12 +115,10 @@ wait_for_change(PGconn *conn, const char *key)
 static bool
 watch_config_key(PGconn *conn, const ConnSpec *spec, WatchState *watched)
 {
-	PGresult   *listens = query_checked(conn, "LISTEN quorum_config", 0, NULL, spec->timeout_ms);
 	bool		changed;
 
-	if (listens == NULL)
+	if (!query_command(conn, "LISTEN quorum_config", 0, NULL, spec->timeout_ms))
 		return false;
-	PQclear(listens);
 	while (!interrupted() && print_value_if_changed(conn, spec, watched, &changed))
 	{
 		bool		connected;

@@ -256,13 +256,9 @@ valid_network(const char *network)
 										   "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_") ==
 			 strlen(address));
 	free(address);
-	if (!valid)
-	{
-		pg_log_error("\"%s\" is not a valid network", network);
-		pg_log_error_hint("Specify a network in CIDR notation such as 10.0.0.0/24, an IP address, "
-						  "or a host name.");
-	}
-	return valid;
+	return valid || refuse("\"%s\" is not a valid network",
+						   "Specify a network in CIDR notation such as 10.0.0.0/24, an IP address, "
+						   "or a host name.", network);
 }
 
 int

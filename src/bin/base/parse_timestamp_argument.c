@@ -45,13 +45,10 @@ parse_time_argument(PGconn *conn, const char *text, int timeout_ms, double *epoc
 		const char *zone = psprintf("SET TIME ZONE INTERVAL '%c%02ld:%02ld' HOUR TO MINUTE",
 									offset < 0 ? '-' : '+', labs(offset) / 3600,
 									labs(offset) / 60 % 60);
-		PGresult   *result = query_checked(conn, zone, 0, NULL, timeout_ms);
+		PGresult   *result;
 
-		if (result == NULL)
-			return false;
-		PQclear(result);
-		result = query_checked(conn, sql, 1, values, timeout_ms);
-		if (result == NULL)
+		if (!query_command(conn, zone, 0, NULL, timeout_ms) ||
+			(result = query_checked(conn, sql, 1, values, timeout_ms)) == NULL)
 			return false;
 		*epoch = atof(PQgetvalue(result, 0, 0));
 		PQclear(result);
