@@ -11,6 +11,7 @@
 #include <poll.h>
 #include <unistd.h>
 
+#include "bin/base/file_io.h"
 #include "core/quorum_assert.h"
 #include "core/quorum_drive.h"
 #include "core/quorum_members.h"
@@ -88,7 +89,7 @@ driver_read_facts(void *arg, QuorumEvent *facts)
 	facts->u.facts.fence_term = fence_term;
 	facts->u.facts.sync_ready = true;
 	facts->u.facts.report.secret = pgq_transport_secret_fingerprint();
-	facts->u.facts.report.space_low = !settings.deputy && witness_disk_is_full();
+	facts->u.facts.report.space_low = !settings.deputy && is_disk_full(".");
 	strlcpy(facts->u.facts.report.software.release, PGQ_VERSION, QUORUM_RELEASE_SIZE);
 	facts->u.facts.report.software.http_port = http_address_first_port(settings.http_address);
 	facts->u.facts.copy = find_running_copy();
@@ -452,7 +453,7 @@ static void
 look_at_disk(void)
 {
 	if (settings.deputy ? find_running_copy() != node.facts.copy :
-		witness_disk_is_full() != node.facts.report.space_low)
+		is_disk_full(".") != node.facts.report.space_low)
 		drive_facts();
 }
 

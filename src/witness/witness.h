@@ -65,9 +65,6 @@ extern QuorumTime witness_status_deadline(void);
 /* Print that file; an exit code. */
 extern int	witness_status_print(void);
 
-/* So that nothing more can be written in the directory of the witness. */
-extern bool witness_disk_is_full(void);
-
 /* ---- key_update.c ---------------------------------------------------------- */
 
 extern bool witness_apply_delivery(const char *secret_file, const PgqDelivery *delivery);

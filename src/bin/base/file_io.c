@@ -8,12 +8,15 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "common/file_utils.h"
 #include "lib/stringinfo.h"
 #include "os_user.h"
 #include "shared/directory_scan.h"
+
+#define FULL_DISK_BYTES	(1024 * 1024)	/* a disk with less free space counts as full */
 
 /* Exit with a message that includes errno. */
 void
@@ -327,4 +330,14 @@ remove_directory_contents(const char *directory)
 
 	if (lstat(directory, &status) == 0 && S_ISDIR(status.st_mode))
 		(void) rmtree(directory, false);
+}
+
+/* Return true if the file system of this path is full.  Some file systems report no size. */
+bool
+is_disk_full(const char *path)
+{
+	struct statvfs space;
+
+	return statvfs(path, &space) == 0 && space.f_blocks > 0 &&
+		(uint64) space.f_bavail * space.f_frsize < FULL_DISK_BYTES;
 }

@@ -10,6 +10,7 @@
 extern bool file_exists(const char *path);
 extern bool file_permits(const char *path, int mode);
 extern bool exists_in_directory(const char *directory, const char *name);
+extern bool is_disk_full(const char *path);
 extern bool directory_has_only(const char *directory, bool (*matches) (const char *name));
 
 extern char *file_read_text_if_exists(const char *path);

@@ -8,7 +8,6 @@
  */
 #include "bin/host/member_config_files.h"
 
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "access/xlog_internal.h"
@@ -17,8 +16,6 @@
 
 #include "shared/directory_scan.h"
 
-#define FULL_DISK_BYTES	((uint64) 1024 * 1024)	/* a disk with less free space than this counts as
-												 * full */
 #define TIMELINE_DIGITS	8	/* skipped when comparing WAL file names by segment number */
 
 /*
@@ -90,15 +87,6 @@ build_wal_cleanup_command(const char *directory, bool keep_unarchived)
 	appendShellString(command, wal);
 	appendPQExpBuffer(command, " %s", keep);
 	return command->data;
-}
-
-static bool
-is_disk_full(const char *path)
-{
-	struct statvfs space;
-
-	return statvfs(path, &space) == 0 && space.f_blocks > 0 &&
-		(uint64) space.f_bavail * space.f_frsize < FULL_DISK_BYTES;
 }
 
 /*
