@@ -341,3 +341,21 @@ is_disk_full(const char *path)
 	return statvfs(path, &space) == 0 && space.f_blocks > 0 &&
 		(uint64) space.f_bavail * space.f_frsize < FULL_DISK_BYTES;
 }
+
+/* Write all bytes, also after a signal or a partial write.  Returns false on failure. */
+bool
+write_all(int file, const char *text, size_t size)
+{
+	while (size > 0)
+	{
+		ssize_t		written = write(file, text, size);
+
+		if (written < 0 && errno == EINTR)
+			continue;
+		if (written <= 0)
+			return false;
+		text += written;
+		size -= written;
+	}
+	return true;
+}

@@ -21,6 +21,7 @@ extern char *file_read_normalized(const char *path);
 extern bool remove_tree(const char *path);
 extern void remove_directory_contents(const char *directory);
 
+extern bool write_all(int file, const char *text, size_t size);
 extern void file_write_durably_or_exit(const char *path, const char *text);
 
 extern void file_write_secret(const char *path, const char *text);

@@ -15,7 +15,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include "cli_common.h"
+#include "file_io.h"
 
 #define COLOUR_MAX	12	/* length limit for a colour sequence such as "\033[1;31m" */
 #define ESCAPE		'\033'
@@ -122,23 +122,6 @@ is_unsafe_control_byte(const Terminal *to, unsigned char c)
 	if (c == '\n' || c == '\t' || (c == '\r' && to->allows_cr))
 		return false;
 	return c < ' ' || c == 0x7f || (to->last_byte == 0xc2 && c >= 0x80 && c < 0xa0);
-}
-
-static bool
-write_all(int file, const char *text, size_t size)
-{
-	while (size > 0)
-	{
-		ssize_t		written = write(file, text, size);
-
-		if (written < 0 && errno == EINTR)
-			continue;
-		if (written <= 0)
-			return false;
-		text += written;
-		size -= written;
-	}
-	return true;
 }
 
 /*
