@@ -6,6 +6,8 @@
  */
 #include "cli_common.h"
 
+#include <sys/mman.h>
+
 const char *progname;
 char	   *program_path;
 
@@ -52,4 +54,16 @@ void
 forget_interrupt(void)
 {
 	CancelRequested = false;
+}
+
+/* Return zeroed memory that later child processes share.  Exits on failure. */
+void *
+alloc_shared_memory(size_t size)
+{
+	void	   *memory = mmap(NULL, size, PROT_READ | PROT_WRITE,
+							  MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+
+	if (memory == MAP_FAILED)
+		pg_fatal("out of memory");
+	return memory;
 }

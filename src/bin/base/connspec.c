@@ -4,8 +4,6 @@
  */
 #include "connspec.h"
 
-#include <sys/mman.h>
-
 #define PASSWORD_SIZE 1024
 
 static char *prompted_password;	/* in shared memory; "" until entered, NULL until allocated */
@@ -54,10 +52,7 @@ connspec_get_option(const ConnSpec *spec, const char *keyword)
 void
 alloc_shared_password_prompt_buffer(void)
 {
-	prompted_password =
-		mmap(NULL, PASSWORD_SIZE, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-	if (prompted_password == MAP_FAILED)
-		pg_fatal("out of memory");
+	prompted_password = alloc_shared_memory(PASSWORD_SIZE);
 }
 
 /* Return the user's password, prompting for it only on the first call. */

@@ -7,7 +7,6 @@
  */
 #include "sandbox.h"
 
-#include <sys/mman.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -173,10 +172,7 @@ cmd_sandbox(int argc, char **argv)
 	read_options(argc, argv, options, help, COMMAND_ARGUMENTS);
 	sandbox.command = argv + optind;
 	sandbox.password = random_hex(16);
-	sandbox.progress = mmap(NULL, sizeof(SandboxProgress), PROT_READ | PROT_WRITE,
-							MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-	if (sandbox.progress == MAP_FAILED)
-		pg_fatal("out of memory");
+	sandbox.progress = alloc_shared_memory(sizeof(SandboxProgress));
 	sandbox.server_count = sandbox.witness ? SANDBOX_MEMBERS - 1 : SANDBOX_MEMBERS;
 	reserve_ports(&sandbox);
 	if (!choose_users(&sandbox) || !create_directory(&sandbox))
