@@ -77,7 +77,7 @@ set_flag(bool *flag, const char *name, const char *value)
 }
 
 bool
-witness_set(WitnessSettings *settings, const char *name, const char *value, const char *where)
+witness_set(WitnessSettings *settings, const char *name, const char *value)
 {
 	bool		good = true;
 
@@ -99,14 +99,9 @@ witness_set(WitnessSettings *settings, const char *name, const char *value, cons
 	else if (strcmp(name, "http_address") == 0)
 		good = set_http_address(settings, value);
 	else
-	{
-		pg_log_error("unrecognized witness setting \"%s\"", name);
-		pg_log_error_hint("The valid settings are name, address, listen_all, secret_file, "
-						  "lease_duration, death_proof and http_address.");
-		good = false;
-	}
-	if (!good && where != NULL)
-		pg_log_error_detail("The setting is in %s.", where);
+		good = refuse("unrecognized witness setting \"%s\"",
+					  "The valid settings are name, address, listen_all, secret_file, "
+					  "lease_duration, death_proof and http_address.", name);
 	return good;
 }
 
@@ -143,7 +138,6 @@ value_of(char *text)
 static bool
 read_line(WitnessSettings *settings, char *line, int number)
 {
-	char		where[64];
 	char	   *end;
 	char	   *value;
 
@@ -159,8 +153,10 @@ read_line(WitnessSettings *settings, char *line, int number)
 	*end = '\0';
 	for (char *c = line; *c != '\0'; c++)
 		*c = *c == '-' ? '_' : (char) pg_tolower((unsigned char) *c);
-	snprintf(where, sizeof(where), "line %d of " WITNESS_CONF, number);
-	return witness_set(settings, line, value_of(value), where);
+	if (witness_set(settings, line, value_of(value)))
+		return true;
+	pg_log_error_detail("The setting is in line %d of " WITNESS_CONF ".", number);
+	return false;
 }
 
 static bool
@@ -207,7 +203,7 @@ witness_configure(WitnessSettings *settings, const char *const *options, int cou
 	if (!read_conf(settings))
 		return false;
 	for (int i = 0; i + 1 < count; i += 2)
-		if (!witness_set(settings, options[i], options[i + 1], NULL))
+		if (!witness_set(settings, options[i], options[i + 1]))
 			return false;
 	return is_complete(settings);
 }

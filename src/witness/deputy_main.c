@@ -72,7 +72,7 @@ parse_setting(WitnessSettings *settings, char *argument)
 	else if (value != NULL && strcmp(argument, "reason") == 0)
 		strlcpy(settings->reason.text, value, sizeof(settings->reason.text));
 	else
-		return value != NULL && witness_set(settings, argument, value, NULL);
+		return value != NULL && witness_set(settings, argument, value);
 	return true;
 }
 

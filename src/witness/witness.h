@@ -38,9 +38,8 @@ typedef struct WitnessSettings
 
 /* ---- config.c -------------------------------------------------------------- */
 
-/* A setting by its name, from an option or a line; false: said why, with `where` in front. */
-extern bool witness_set(WitnessSettings *settings, const char *name, const char *value,
-						const char *where);
+/* A setting by its name, from an option or a line; false: said why. */
+extern bool witness_set(WitnessSettings *settings, const char *name, const char *value);
 
 /*
  * Defaults, then witness.conf in the current directory, then what was given as options
