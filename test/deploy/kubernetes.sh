@@ -356,7 +356,7 @@ has_new_pooler() { [ "$(pooler_id)" != "$1" ]; }
 stop_pooler_in_transaction()
 {
 	id=$(pooler_id)
-	# After a cut, the client may have resumed through the other pooler.
+	# After failed logins, pgbouncer rejects one more client before it tries again.  The writer may have moved to the other pooler.
 	wait_until 60 'this pooler reaches the leader' logs_in "host=$release-pooler-0&port=6432"
 	in_pod $writer psql -X "$(printed_url pooled)&host=$release-pooler-0&port=6432" --set=ON_ERROR_STOP=1 -c BEGIN \
 		-c '\! touch /tmp/waiting; while [ -e /tmp/waiting ]; do sleep 0.1; done' -c 'SELECT pg_sleep(3)' -c COMMIT &
@@ -595,7 +595,19 @@ step_witness()
 
 logs_in() { in_pod $writer psql -X "$(printed_url pooled)&$1" -c 'SELECT 1'; }
 is_rejected() { logs_in "$1" 2>&1 | grep -E "${2:-authentication failed}"; }
-has_pool_size() { in_pod pg-pooler-0 psql -XAt -h /tmp -p 6432 pgbouncer pgbouncer -c 'SHOW CONFIG' | grep "^default_pool_size|$1|"; }
+console() { in_pod "$1" psql -XAt -h /tmp -p 6432 pgbouncer pgbouncer -c "$2"; }
+has_pool_size() { console pg-pooler-0 'SHOW CONFIG' | grep "^default_pool_size|$1|"; }
+waits_for_passwords() { console "$1" 'SHOW POOLS' | grep '^0_quorum|quorum_pooler|0|1|'; }
+
+# The poolers learn of the role when they resume, while they are still refilling their pools.
+create_role_during_pause()
+{
+	for pooler in $(names poolers); do console "$pooler" PAUSE; done
+	sql "$(leader)" "CREATE ROLE $1 LOGIN PASSWORD 'first'"
+	for pooler in $(names poolers); do wait_until 10 "$pooler waits for the passwords" waits_for_passwords "$pooler"; done
+	for pooler in $(names poolers); do console "$pooler" RESUME; done
+	wait_until 30 'the new role logs in' password_is accepted "$1" first
+}
 
 # Adds the poolers to the release, and removes them again.
 step_pooler()
@@ -619,6 +631,7 @@ step_pooler()
 	rejects_role shop second
 	cancels_statements pooled
 
+	without_errors create_role_during_pause late
 	survive 'switchover behind the poolers' without_errors in_pod pg-0 pg_quorum switchover
 	# With pg-2 as the leader, the rollout needs at least two switchovers.
 	[ "$(leader)" = pg-2 ] || in_pod pg-0 pg_quorum switchover --to=pg-2

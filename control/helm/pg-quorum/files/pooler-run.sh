@@ -12,6 +12,17 @@ fetch_passwords()
 		--command='SELECT line FROM quorum_pooler.auth_file ORDER BY 1'
 }
 
+# A reload can abort the logins to the server that are in progress.  pgbouncer counts them as failures, and then rejects queries.
+reload()
+{
+	for _ in {1..30}; do
+		timeout 1 psql --no-psqlrc --no-align --expanded --host=/tmp --port=6432 pgbouncer pgbouncer --command='SHOW POOLS' |
+			grep -q '^sv_login|[1-9]' || break
+		sleep 0.1
+	done
+	kill -HUP $$
+}
+
 # pgbouncer before 1.26.2 accepts an empty password for a name that was removed from the file, and for its own name.  The
 # file therefore begins with every name that it has ever had, with a verifier that no password matches.  Later lines override these.
 locked="SCRAM-SHA-256\$4096:$(openssl rand -base64 16)\$$(openssl rand -base64 32):$(openssl rand -base64 32)"
@@ -27,7 +38,7 @@ while sleep 2; do
 	fi
 	{ lock_names users - <<<"$users" && cat own-user - <<<"$users"; } >users.new || continue
 	current=$(cat users.new /etc/pgbouncer/settings.ini /etc/pg_quorum-tls/* 2>/dev/null | sha256sum)
-	[ "$current" = "${loaded:-}" ] || { mv users.new users && kill -HUP $$ && loaded=$current; }
+	[ "$current" = "${loaded:-}" ] || { mv users.new users && reload && loaded=$current; }
 done &
 
 # HAProxy waits for this lock before it stops.
