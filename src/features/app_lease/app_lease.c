@@ -68,7 +68,7 @@ pgq_app_lease_init(void)
 							   "Required prefix for the application locks and quorum.config keys of a session.",
 							   "Set it with ALTER ROLE ... SET. An empty string allows any name.",
 							   &name_prefix, "", PGC_SUSET, 0, NULL, NULL, NULL);
-	pgq_shmem_register_block(&pgq_app_lease_block);
+	pgq_app_lease_shmem_request();
 }
 
 /* ---- argument checking ---- */

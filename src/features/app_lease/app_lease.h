@@ -44,7 +44,7 @@ typedef struct PgqAppLeaseKey
 	Oid			database;
 } PgqAppLeaseKey;
 
-extern const struct PgqBlock pgq_app_lease_block;
+extern void pgq_app_lease_shmem_request(void);
 
 /* ---- expiry times (rules N1-N3) ---- */
 

@@ -85,8 +85,18 @@ init_shared_state(void)
 	}
 }
 
-const PgqBlock pgq_app_lease_block = {TRANCHE_NAME, &shared, offsetof(AppLeaseShared, waiters),
-sizeof(Waiter), init_shared_state};
+/*
+ * Request the shared memory and the LWLock for application leases.  Called from _PG_init() in the
+ * postmaster.
+ */
+void
+pgq_app_lease_shmem_request(void)
+{
+	static const PgqBlock block = {TRANCHE_NAME, &shared, offsetof(AppLeaseShared, waiters),
+	sizeof(Waiter), init_shared_state};
+
+	pgq_shmem_register_block(&block);
+}
 
 /* ---- expiry times ---- */
 

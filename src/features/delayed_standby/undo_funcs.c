@@ -214,11 +214,13 @@ find_undo_lsn(TimestampTz before, TransactionId wanted)
 	{
 		scan_for_undo_point(&wal, before, wanted, &point);
 	}
-	PG_FINALLY();
+	PG_CATCH();
 	{
 		pgq_wal_reader_close(&wal);
+		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	pgq_wal_reader_close(&wal);
 	if (point.earlier_time != 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_AMBIGUOUS_PARAMETER),

@@ -188,6 +188,13 @@ drive_requests(PgqRemoteRequest *requests, int count, uint64 deadline)
 	pfree(sockets);
 }
 
+static void
+end_open_requests(PgqRemoteRequest *requests, int count)
+{
+	for (int i = 0; i < count; i++)
+		end_request(&requests[i], "the connection has timed out");
+}
+
 /*
  * Carry out all requests at once, each on a new connection.  The timeout starts when all host names
  * are resolved.  No connection stays open, even if an error is thrown.
@@ -209,12 +216,13 @@ pgq_remote_run_requests(PgqRemoteRequest *requests, int count, int timeout_ms)
 		}
 		drive_requests(requests, count, pgq_now_mono() + timeout_ms * UINT64CONST(1000));
 	}
-	PG_FINALLY();
+	PG_CATCH();
 	{
-		for (int i = 0; i < count; i++)
-			end_request(&requests[i], "the connection has timed out");
+		end_open_requests(requests, count);
+		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	end_open_requests(requests, count);
 }
 
 /*

@@ -281,11 +281,13 @@ pgq_connection_probe_cannot_follow(const QuorumMember *member, char *reason)
 		prepare_following(member, tests);
 		pgq_remote_run_requests(tests, lengthof(tests), PGQ_STREAM_CONNECT_MS);
 	}
-	PG_FINALLY();
+	PG_CATCH();
 	{
 		libpq_env_restore();
+		PG_RE_THROW();
 	}
 	PG_END_TRY();
+	libpq_env_restore();
 	return judge_following(member, tests, reason) == TEST_FAILED;
 }
 
