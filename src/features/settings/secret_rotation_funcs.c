@@ -89,8 +89,7 @@ generate_credentials(const QuorumView *view, const char *role)
 				 errdetail("The secret cannot be rotated because the cluster has a witness. The "
 						   "password cannot be rotated because quorum.conninfo does not specify "
 						   "a password file."),
-				 errhint("Rotate the secret manually, as described under \"Rotate in a cluster "
-						 "without encryption\" in docs/security.md.")));
+				 errhint("Run \"pg_quorum encrypt\", which also replaces the secret.")));
 	return psprintf("%s\n%s", secret, passwords.path[0] != '\0' ? random_hex_string(PASSWORD_BYTES) : "");
 }
 
