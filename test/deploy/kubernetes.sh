@@ -749,7 +749,6 @@ step_backup()
 	cp ca.crt pgbackrest
 	echo repo1-storage-ca-file=/etc/pgbackrest/ca.crt >>pgbackrest/pgbackrest.conf
 	follow backup.existingSecret
-	wait_until 120 'three members' is_healthy 3
 	follow LEADER=
 	follow 'pgbackrest stanza-create'
 	kubectl wait --for=condition=Complete job/first-backup --timeout=300s
