@@ -8,6 +8,7 @@
  */
 #include "upgrade.h"
 
+#include <signal.h>
 #include <unistd.h>
 
 #include "common/username.h"
@@ -119,14 +120,41 @@ service_check_stop_permission(UpgradeState *upgrade)
 }
 
 /*
+ * Start a process that turns the server's next shutdown into a fast one, and return its PID.  A
+ * unit without KillSignal requests a smart shutdown, which waits for all clients until systemd
+ * kills the server.  pg_upgrade would reject its data directory.
+ */
+static pid_t
+start_shutdown_watcher(const char *directory)
+{
+	pid_t		parent = getpid();
+	pid_t		pid = fork_or_exit();
+
+	if (pid != 0)
+		return pid;
+	while (getppid() == parent && !server_has_status(directory, "stopping"))
+		pg_usleep(20 * 1000);
+	if (getppid() == parent)
+		(void) server_signal(directory, SIGINT);
+	_exit(0);
+}
+
+/*
  * Stop the old server, through systemd if it has a unit.  Returns false on failure.
  */
 bool
 service_stop_old_server(const UpgradeState *upgrade)
 {
+	pid_t		watcher;
+	bool		stopped;
+
 	if (upgrade->unit == NULL)
 		return server_stop(&upgrade->env.old_server);
-	return systemd_control_unit("stop", upgrade->unit) ||
+	watcher = start_shutdown_watcher(upgrade->env.old_server.directory);
+	stopped = systemd_control_unit("stop", upgrade->unit);
+	(void) kill(watcher, SIGKILL);
+	(void) pgq_wait_for_child(watcher);
+	return stopped ||
 		refuse("systemd could not stop \"%s\"",
 			   "\"systemctl status\" with the name of that unit shows the reason.", upgrade->unit);
 }
