@@ -280,7 +280,7 @@ typedef enum HttpRole
 								 * commit */
 	HTTP_SYNC_STANDBY,			/* standby that must confirm every commit */
 	HTTP_WITNESS,				/* votes but has no data */
-	HTTP_STANDBY_LEADER			/* leader of a cluster that replicates from another cluster */
+	HTTP_STANDBY_LEADER			/* leader of a cluster that an upgrade has demoted */
 } HttpRole;
 
 extern HttpRole http_health_local_role(const HttpSnapshot *snapshot, const HttpLiveStatus *live);

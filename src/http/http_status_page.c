@@ -315,7 +315,7 @@ add_member_row(const HttpSnapshot *snapshot, const HttpLiveStatus *live, int ind
 {
 	static const char *const states[] = {
 		"waits", "serves", "streams, commits do not wait for it", "streams", "streams", "votes",
-		"follows another cluster"
+		"read-only for an upgrade"
 	};
 	static const char *const kinds[] = {"", "standby", "witness", "learner"};
 	const QuorumMemberView *member = &snapshot->view.members[index];

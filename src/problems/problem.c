@@ -158,7 +158,7 @@ const PgqProblemType pgq_problem_types[PGQ_PROBLEM_KIND_COUNT] = {
 	[PGQ_PROBLEM_STANDBY_CLUSTER] = {"standby_cluster", PGQ_NOTE,
 		.text = "this cluster is read-only because of a major upgrade",
 		.reason = PGQ_STANDBY_CLUSTER_TEXT,
-		.advice = "If all servers of the other cluster are permanently lost, give up the commits that have not arrived here. Run on the host of {member}:",
+		.advice = "If all servers of the other cluster are permanently lost, give up its commits. Run on the host of {member}:",
 		.command = "pg_quorum upgrade --lost", .on_member = true},
 	[PGQ_PROBLEM_REPLAY_PAUSED] = {"replay_paused", PGQ_NOTE, .text = "WAL replay is paused on {member}",
 		.advice = "Its data are falling behind. To continue, run on {member}:",

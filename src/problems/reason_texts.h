@@ -94,8 +94,7 @@
 #define PGQ_REMOVED_TEXT	"was removed from the cluster"
 
 /*
- * Status reason of the leader of a standby cluster, which replicates from another cluster and
- * rejects client writes.
+ * Status reason of the leader of a standby cluster, which a major upgrade has made read-only.
  */
 #define PGQ_STANDBY_CLUSTER_TEXT	"standby cluster: clients write to another cluster"
 
